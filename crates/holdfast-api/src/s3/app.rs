@@ -125,7 +125,7 @@ impl S3App {
             }
             _ => Body::http_body(body),
         };
-        let body = if head.method == Method::POST && !buffer_budget::is_form(&head) {
+        let body = if head.method == Method::POST && xml_document::is_multi_delete(head.uri.query()) {
             xml_document::receive(&mut head, body, &*self.objects, &self.region).await?
         } else {
             body

@@ -1,8 +1,8 @@
-//! XML documents of POST requests: the keys of a multi-delete, the parts of an upload.
+//! The XML document of a multi-delete: the keys to delete.
 //!
-//! They are corrected before `s3s` reads them. It drops CDATA sections, so that
+//! It is corrected before `s3s` reads it. `s3s` drops CDATA sections, so that
 //! `day/<![CDATA[1&2]]>` would delete `day/`, and it refuses references to characters above U+FFFF,
-//! as minio-py sends them for an emoji. Nor does it compare a document with its digests.
+//! as minio-py sends them for an emoji. Nor does it compare the document with its digests.
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH};
@@ -33,19 +33,16 @@ pub(super) async fn receive(head: &mut Parts, body: Body, objects: &dyn ObjectSt
         )
     })?;
     let document = document.to_bytes();
-    // The checksum of a completed upload is that of the object.
-    if is_multi_delete(head.uri.query()) {
-        verify(&head.headers, &document)?;
-    }
-    if !needs_rewriting(&document) {
-        return Ok(Body::from(document));
-    }
+    verify(&head.headers, &document)?;
     let rewritten = rewrite(&document).map_err(|_| {
         s3_error!(
             MalformedXML,
             "The XML you provided was not well-formed or did not validate against our published schema."
         )
     })?;
+    let Some(rewritten) = rewritten else {
+        return Ok(Body::from(document));
+    };
     sign_again(head, &document, &rewritten, objects, region).await?;
     Ok(Body::from(Bytes::from(rewritten)))
 }
@@ -92,7 +89,8 @@ async fn sign_again(
     Ok(())
 }
 
-fn is_multi_delete(query: Option<&str>) -> bool {
+/// Whether a POST request with this query is a multi-delete.
+pub(super) fn is_multi_delete(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|pair| pair == "delete" || pair == "delete="))
 }
 
@@ -120,22 +118,28 @@ fn verify(headers: &HeaderMap, document: &[u8]) -> S3Result<()> {
     Ok(())
 }
 
-/// Whether a document may have a CDATA section or a character reference.
-fn needs_rewriting(document: &[u8]) -> bool {
-    document.windows(2).any(|pair| pair == b"<!" || pair == b"&#")
-}
-
-/// Writes CDATA sections and character references as plain text.
-fn rewrite(document: &[u8]) -> Result<Vec<u8>, quick_xml::Error> {
+/// Writes CDATA sections, and references to characters above U+FFFF, as plain text. `None`: there
+/// are none, and the document stays as the client signed it.
+fn rewrite(document: &[u8]) -> Result<Option<Vec<u8>>, quick_xml::Error> {
+    if !document.windows(2).any(|pair| pair == b"<!" || pair == b"&#") {
+        return Ok(None);
+    }
     let mut reader = Reader::from_reader(document);
     let mut writer = Writer::new(Vec::with_capacity(document.len()));
+    let mut is_changed = false;
     loop {
         let event = match reader.read_event()? {
-            Event::Eof => return Ok(writer.into_inner()),
-            Event::CData(section) => Event::Text(section.escape()?),
+            Event::Eof => return Ok(is_changed.then(|| writer.into_inner())),
+            Event::CData(section) => {
+                is_changed = true;
+                Event::Text(section.escape()?)
+            }
             Event::GeneralRef(reference) => match reference.resolve_char_ref()? {
-                Some(character) => Event::Text(BytesText::new(&character.to_string()).into_owned()),
-                None => Event::GeneralRef(reference),
+                Some(character) if character > '\u{FFFF}' => {
+                    is_changed = true;
+                    Event::Text(BytesText::new(&character.to_string()).into_owned())
+                }
+                _ => Event::GeneralRef(reference),
             },
             event => event,
         };
@@ -145,21 +149,36 @@ fn rewrite(document: &[u8]) -> Result<Vec<u8>, quick_xml::Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::{needs_rewriting, rewrite};
+    use super::rewrite;
+
+    fn rewritten(document: &str) -> Option<String> {
+        let rewritten = rewrite(document.as_bytes()).unwrap();
+        rewritten.map(|document| String::from_utf8(document).unwrap())
+    }
 
     #[test]
-    fn cdata_and_character_references_become_text() {
+    fn cdata_and_high_characters_become_text() {
         for (document, plain) in [
             ("<Key>day/<![CDATA[1&2]]></Key>", "<Key>day/1&amp;2</Key>"),
             ("<Key><![CDATA[]]&#65;]]></Key>", "<Key>]]&amp;#65;</Key>"),
-            ("<Key>&#128512;&#x1F600;&amp;&#38;</Key>", "<Key>😀😀&amp;&amp;</Key>"),
-            ("<Key>a&#13;b</Key>", "<Key>a\rb</Key>"),
+            ("<Key>&#128512;&#x1F600;&amp;&#38;</Key>", "<Key>😀😀&amp;&#38;</Key>"),
         ] {
-            assert!(needs_rewriting(document.as_bytes()));
-            assert_eq!(String::from_utf8(rewrite(document.as_bytes()).unwrap()).unwrap(), plain);
+            assert_eq!(rewritten(document).as_deref(), Some(plain));
         }
-        assert!(!needs_rewriting(b"<Key>a&amp;b</Key>"));
         assert!(rewrite(b"<Key><![CDATA[1</Key>").is_err());
         assert!(rewrite(b"<Key>&#x110000;</Key>").is_err());
+    }
+
+    /// Clients in Go write quotation marks as `&#34;`. Such a document must not need a second
+    /// signature, which a presigned request cannot have.
+    #[test]
+    fn what_s3s_reads_correctly_stays_as_it_was_signed() {
+        for document in [
+            "<Key>a&amp;b</Key>",
+            "<Key>&#34;a&#13;b&#39;</Key>",
+            "<!-- x --><Key>a</Key>",
+        ] {
+            assert_eq!(rewritten(document), None);
+        }
     }
 }
