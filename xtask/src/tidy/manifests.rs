@@ -21,6 +21,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("holdfast-bench", &[]),
     ("holdfast-models", &[]),
+    ("holdfast-s3", &[]),
 ];
 
 #[derive(Debug, PartialEq)]

@@ -1,0 +1,124 @@
+//! Errors as S3 tells them: a code with its status, a message, and details for some codes.
+
+use std::fmt;
+
+use http::StatusCode;
+
+pub type S3Result<T> = Result<T, S3Error>;
+
+macro_rules! error_codes {
+    ($($status:ident: $($code:ident)+;)+) => {
+        /// The codes of "Error responses" in the S3 API reference that Holdfast answers with.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum ErrorCode { $($($code,)+)+ }
+
+        impl ErrorCode {
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $($(Self::$code => stringify!($code),)+)+ }
+            }
+
+            #[must_use]
+            pub const fn status(self) -> StatusCode {
+                match self { $($(Self::$code)|+ => StatusCode::$status,)+ }
+            }
+        }
+    };
+}
+
+error_codes! {
+    BAD_REQUEST: AuthorizationHeaderMalformed AuthorizationQueryParametersError BadDigest EntityTooLarge
+        EntityTooSmall IllegalLocationConstraintException IncompleteBody InvalidArgument InvalidBucketName
+        InvalidDigest InvalidPart InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidURI KeyTooLongError
+        MalformedPOSTRequest MalformedTrailerError MalformedXML MaxMessageLengthExceeded MetadataTooLarge
+        MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch;
+    FORBIDDEN: AccessDenied InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch;
+    NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
+        NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration
+        ObjectLockConfigurationNotFoundError ReplicationConfigurationNotFoundError
+        ServerSideEncryptionConfigurationNotFoundError;
+    METHOD_NOT_ALLOWED: MethodNotAllowed;
+    CONFLICT: BucketAlreadyOwnedByYou BucketNotEmpty OperationAborted;
+    LENGTH_REQUIRED: MissingContentLength;
+    PRECONDITION_FAILED: PreconditionFailed;
+    RANGE_NOT_SATISFIABLE: InvalidPartNumber InvalidRange;
+    INTERNAL_SERVER_ERROR: InternalError;
+    NOT_IMPLEMENTED: NotImplemented;
+    SERVICE_UNAVAILABLE: ServiceUnavailable SlowDown;
+}
+
+impl ErrorCode {
+    /// An error with this code.
+    #[must_use]
+    pub fn because(self, message: impl Into<String>) -> S3Error {
+        S3Error {
+            code: self,
+            message: message.into(),
+            details: Vec::new(),
+        }
+    }
+}
+
+/// A request that is refused or has failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct S3Error {
+    pub code: ErrorCode,
+    pub message: String,
+    /// Further elements of the error document, such as `StringToSign`.
+    pub details: Vec<(&'static str, String)>,
+}
+
+impl S3Error {
+    /// Adds an element to the error document.
+    #[must_use]
+    pub fn with(mut self, element: &'static str, value: impl fmt::Display) -> Self {
+        self.details.push((element, value.to_string()));
+        self
+    }
+
+    /// A header, parameter or field whose value breaks `rule`.
+    #[must_use]
+    pub fn invalid_argument(name: &str, value: &str, rule: &str) -> Self {
+        let error = ErrorCode::InvalidArgument.because(format!("{name} {rule}."));
+        error.with("ArgumentName", name).with("ArgumentValue", value)
+    }
+
+    #[must_use]
+    pub fn not_implemented(what: &str) -> Self {
+        ErrorCode::NotImplemented.because(format!(
+            "{what} is not implemented by this server; nothing was changed."
+        ))
+    }
+
+    #[must_use]
+    pub fn no_such_upload() -> Self {
+        ErrorCode::NoSuchUpload.because(
+            "The specified multipart upload does not exist. The upload ID might be invalid, or the multipart upload \
+             might have been aborted or completed.",
+        )
+    }
+
+    #[must_use]
+    pub fn precondition_failed() -> Self {
+        ErrorCode::PreconditionFailed.because("At least one of the pre-conditions you specified did not hold.")
+    }
+
+    #[must_use]
+    pub fn incomplete_body() -> Self {
+        ErrorCode::IncompleteBody.because("The body does not have the length that was announced; nothing was changed.")
+    }
+
+    #[must_use]
+    pub fn too_large(bytes_max: u64) -> Self {
+        let error = ErrorCode::EntityTooLarge.because("Your proposed upload exceeds the maximum allowed size.");
+        error.with("MaxSizeAllowed", bytes_max)
+    }
+}
+
+impl fmt::Display for S3Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for S3Error {}

@@ -1,0 +1,24 @@
+//! Limits that are part of the protocol. An operator cannot change them.
+
+/// Largest body of one put, form, part or copy: 5 GiB.
+pub const BODY_BYTES_MAX: u64 = 5 << 30;
+/// Smallest part of a multipart upload other than the last: 5 MiB.
+pub const PART_BYTES_MIN: u64 = 5 << 20;
+/// Highest part number.
+pub const PART_NUMBER_MAX: u16 = 10_000;
+/// Largest object: 48.8 TiB. Parts that were accepted one by one never exceed it.
+pub const OBJECT_BYTES_MAX: u64 = BODY_BYTES_MAX * PART_NUMBER_MAX as u64;
+/// Longest key.
+pub const KEY_BYTES_MAX: usize = 1024;
+/// Most entries in one page of a listing, and most keys in one DeleteObjects request.
+pub const PAGE_ENTRIES_MAX: u32 = 1_000;
+/// Names and values of all `x-amz-meta-*` headers together.
+pub const USER_METADATA_BYTES_MAX: usize = 2 * 1024;
+/// Names and values of all headers that are stored with an object, without its checksum.
+pub const OBJECT_HEADERS_BYTES_MAX: usize = 16 * 1024;
+/// Largest XML document. Completing 10,000 parts with checksums takes about 3 MB.
+pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// All that comes before the file in a browser form.
+pub const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
+/// Longest lifetime of a presigned URL: seven days.
+pub const EXPIRES_S_MAX: u64 = 7 * 24 * 3600;

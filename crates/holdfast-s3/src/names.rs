@@ -1,0 +1,37 @@
+//! Which names a bucket or an object may have.
+
+use std::net::Ipv4Addr;
+
+use crate::error::ErrorCode::{InvalidArgument, InvalidBucketName, KeyTooLongError};
+use crate::error::S3Result;
+use crate::limits::KEY_BYTES_MAX;
+
+/// Refuses a name against "General purpose bucket naming rules" in the S3 user guide. Prefixes and
+/// suffixes that AWS reserves for its own products are allowed.
+pub fn check_bucket_name(name: &str) -> S3Result<()> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_valid = (3..=63).contains(&name.len())
+        && name.chars().all(|c| is_plain(c) || c == '.' || c == '-')
+        && name.starts_with(is_plain)
+        && name.ends_with(is_plain)
+        && !name.contains("..")
+        && !name.starts_with("xn--")
+        && name.parse::<Ipv4Addr>().is_err();
+    if is_valid {
+        return Ok(());
+    }
+    let rule = "The specified bucket is not valid. Use 3 to 63 lower-case letters, digits, dots and hyphens.";
+    Err(InvalidBucketName.because(rule).with("BucketName", name))
+}
+
+/// Refuses a key that is empty or too long.
+pub fn check_key(key: &str) -> S3Result<()> {
+    match key.len() {
+        0 => Err(InvalidArgument.because("An object key must not be empty.")),
+        1..=KEY_BYTES_MAX => Ok(()),
+        size => Err(KeyTooLongError
+            .because("Your key is too long.")
+            .with("Size", size)
+            .with("MaxSizeAllowed", KEY_BYTES_MAX)),
+    }
+}

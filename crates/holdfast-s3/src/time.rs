@@ -1,0 +1,72 @@
+//! The three ways in which S3 writes a point in time. The present time is always an argument.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use jiff::Timestamp;
+use jiff::fmt::temporal::DateTimePrinter;
+
+fn timestamp(unix_ms: u64) -> Timestamp {
+    Timestamp::from_millisecond(unix_ms.try_into().unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX)
+}
+
+/// `2026-01-02T03:04:05.678Z`, as in XML.
+#[must_use]
+pub fn iso_date(unix_ms: u64) -> String {
+    const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
+    PRINTER.timestamp_to_string(&timestamp(unix_ms))
+}
+
+/// `20260102T030405Z`, as in signatures.
+#[must_use]
+pub fn amz_date(unix_s: u64) -> String {
+    timestamp(unix_s.saturating_mul(1000))
+        .strftime("%Y%m%dT%H%M%SZ")
+        .to_string()
+}
+
+/// `Fri, 02 Jan 2026 03:04:05 GMT`, as in headers.
+#[must_use]
+pub fn http_date(unix_ms: u64) -> String {
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(timestamp(unix_ms).as_second().unsigned_abs()))
+}
+
+/// Unix seconds of a time in ISO 8601, with or without separators.
+#[must_use]
+pub fn parse_iso_date(text: &str) -> Option<u64> {
+    Some(text.parse::<Timestamp>().ok()?.as_second().max(0).unsigned_abs())
+}
+
+/// Unix seconds of a time in any of the three forms of RFC 9110 §5.6.7, or in that of mail
+/// (`+0000`, a day of one digit), which the RFC encourages recipients to read.
+#[must_use]
+pub fn parse_http_date(text: &str) -> Option<u64> {
+    use jiff::fmt::rfc2822::DateTimeParser;
+    if let Ok(time) = httpdate::parse_http_date(text) {
+        return Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs());
+    }
+    let time = DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok()?;
+    Some(time.as_second().max(0).unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_moment_in_all_forms() {
+        let unix_s = 784_111_777;
+        assert_eq!(iso_date(unix_s * 1000 + 50), "1994-11-06T08:49:37.050Z");
+        assert_eq!(amz_date(unix_s), "19941106T084937Z");
+        assert_eq!(http_date(unix_s * 1000), "Sun, 06 Nov 1994 08:49:37 GMT");
+        assert_eq!(parse_iso_date("19941106T084937Z"), Some(unix_s));
+        assert_eq!(parse_iso_date("19941306T084937Z"), None);
+        for text in [
+            "Sunday, 06-Nov-94 08:49:37 GMT",
+            "Sun Nov  6 08:49:37 1994",
+            "Mon, 6 Nov 1994 09:49:37 +0100",
+        ] {
+            assert_eq!(parse_http_date(text), Some(unix_s), "{text}");
+        }
+        assert!(http_date(u64::MAX).contains("9999"));
+    }
+}
