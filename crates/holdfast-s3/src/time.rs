@@ -12,8 +12,16 @@ fn timestamp(unix_ms: u64) -> Timestamp {
 /// `2026-01-02T03:04:05.678Z`, as in XML.
 #[must_use]
 pub fn iso_date(unix_ms: u64) -> String {
+    let mut text = String::new();
+    push_iso_date(unix_ms, &mut text);
+    text
+}
+
+pub(crate) fn push_iso_date(unix_ms: u64, out: &mut String) {
     const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
-    PRINTER.timestamp_to_string(&timestamp(unix_ms))
+    PRINTER
+        .print_timestamp(&timestamp(unix_ms), out)
+        .expect("a string takes any text");
 }
 
 /// `20260102T030405Z`, as in signatures.

@@ -1,0 +1,135 @@
+//! Parses requests that have an XML document.
+
+use super::{S3Operation, boolean, check_version, objects};
+use crate::checksum::{Algorithm, Checksum, ChecksumType, TYPE_HEADER};
+use crate::digests::declared_checksum;
+use crate::error::ErrorCode::InvalidRequest;
+use crate::error::{S3Error, S3Result};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::multipart::{CompletedPart, UploadCompletion, part_number};
+use crate::preconditions::unquoted;
+use crate::request::S3Request;
+use crate::xml::{self, Element, malformed};
+use crate::{headers, names};
+
+pub(crate) fn create_bucket(_: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+    if document.is_empty() {
+        return Ok(S3Operation::CreateBucket { region: None });
+    }
+    let mut root = xml::parse(document, "CreateBucketConfiguration")?;
+    for name in ["Location", "Bucket", "Tags"] {
+        if !root.take_all(name).iter().all(Element::is_empty) {
+            return Err(S3Error::not_implemented(&format!("CreateBucket with {name}")));
+        }
+    }
+    let region = root
+        .take_text("LocationConstraint")?
+        .map(|region| region.trim().to_owned());
+    root.finish()?;
+    Ok(S3Operation::CreateBucket {
+        region: region.filter(|region| !region.is_empty()),
+    })
+}
+
+/// The inputs of DeleteObjects.
+#[derive(Debug)]
+pub struct DeleteList {
+    pub entries: Vec<DeleteEntry>,
+    /// Whether the answer names only the keys that failed.
+    pub is_quiet: bool,
+}
+
+#[derive(Debug)]
+pub struct DeleteEntry {
+    pub key: String,
+    pub version: Option<String>,
+    /// Why the key is not deleted. An entry that is refused has this from the start.
+    pub error: Option<S3Error>,
+}
+
+pub(crate) fn delete_objects(request: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+    // A list that was damaged on the way would delete the wrong objects.
+    if request
+        .header("content-md5")
+        .or(request.header("x-amz-trailer"))
+        .is_none()
+        && declared_checksum(&request.head.headers)?.is_none()
+    {
+        return Err(
+            InvalidRequest.because("Missing required header for this request: Content-MD5 or x-amz-checksum-*.")
+        );
+    }
+    let mut root = xml::parse(document, "Delete")?;
+    let objects = root.take_all("Object");
+    if !(1..=PAGE_ENTRIES_MAX as usize).contains(&objects.len()) {
+        return Err(malformed("Delete must have 1 to 1,000 objects"));
+    }
+    let is_quiet = root.take_text("Quiet")?.map_or(Some(false), |text| boolean(&text));
+    root.finish()?;
+    Ok(S3Operation::DeleteObjects(DeleteList {
+        entries: objects.into_iter().map(delete_entry).collect::<S3Result<_>>()?,
+        is_quiet: is_quiet.ok_or_else(|| malformed("Quiet must be true or false"))?,
+    }))
+}
+
+fn delete_entry(mut object: Element) -> S3Result<DeleteEntry> {
+    let key = object.take_required("Key")?;
+    let version = object.take_text("VersionId")?.filter(|id| !id.is_empty());
+    let mut error = names::check_key(&key)
+        .and(check_version(version.as_deref(), true))
+        .err();
+    for condition in ["ETag", "LastModifiedTime", "Size"] {
+        if object.take_text(condition)?.is_some() {
+            error = Some(S3Error::not_implemented("A conditional delete"));
+        }
+    }
+    object.finish()?;
+    Ok(DeleteEntry { key, version, error })
+}
+
+pub(crate) fn complete_upload(request: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+    let no_parts = || malformed("CompleteMultipartUpload must have a part");
+    let mut root = xml::parse(
+        Some(document).filter(|bytes| !bytes.is_empty()).ok_or_else(no_parts)?,
+        "CompleteMultipartUpload",
+    )?;
+    let parts = root.take_all("Part");
+    root.finish()?;
+    if parts.is_empty() {
+        return Err(no_parts());
+    }
+    let size = request.header("x-amz-mp-object-size").map(|text| {
+        headers::number(&text)
+            .ok_or_else(|| S3Error::invalid_argument("x-amz-mp-object-size", &text, "must be a number"))
+    });
+    let completion = UploadCompletion {
+        parts: parts.into_iter().map(completed_part).collect::<S3Result<_>>()?,
+        size: size.transpose()?,
+        checksum: declared_checksum(&request.head.headers)?,
+        checksum_type: request
+            .header(TYPE_HEADER)
+            .as_deref()
+            .map(ChecksumType::from_name)
+            .transpose()?,
+    };
+    Ok(S3Operation::CompleteMultipartUpload(
+        objects::upload(request)?,
+        completion,
+    ))
+}
+
+fn completed_part(mut part: Element) -> S3Result<CompletedPart> {
+    let number = part_number(part.take_required("PartNumber")?.trim())?;
+    let etag = unquoted(&part.take_required("ETag")?).to_owned();
+    let mut checksums = Vec::new();
+    for algorithm in Algorithm::all() {
+        let value = part.take_text(algorithm.element())?.filter(|value| !value.is_empty());
+        checksums.extend(value.map(|value| Checksum { algorithm, value }));
+    }
+    part.finish()?;
+    Ok(CompletedPart {
+        number,
+        etag,
+        checksums,
+    })
+}

@@ -1,0 +1,181 @@
+//! Parses requests for a page of buckets, objects, uploads or parts.
+
+use super::{S3Operation, boolean, objects};
+use crate::checksum::{base64, from_base64};
+use crate::error::{S3Error, S3Result};
+use crate::headers;
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::multipart::UploadName;
+use crate::request::S3Request;
+use crate::url::Parameters;
+
+const BUCKETS_MAX: u64 = 10_000;
+/// A continuation token is this digit and the last key in base64. The digit lets the format change.
+const TOKEN_VERSION: char = '1';
+
+/// What listings of objects and of uploads share.
+#[derive(Debug)]
+pub struct PageQuery {
+    pub prefix: String,
+    /// Empty: keys are not grouped.
+    pub delimiter: String,
+    /// Only keys after this one. Empty: from the beginning.
+    pub after: String,
+    pub count_max: u32,
+    pub is_url_encoded: bool,
+}
+
+impl PageQuery {
+    fn parse(query: &Parameters, marker: &str, count: &str) -> S3Result<Self> {
+        Ok(Self {
+            prefix: query.text("prefix"),
+            delimiter: query.text("delimiter"),
+            after: query.text(marker),
+            count_max: page_size(count, query.get(count))?,
+            is_url_encoded: match query.get("encoding-type") {
+                None => false,
+                Some("url") => true,
+                Some(other) => return Err(S3Error::invalid_argument("encoding-type", other, "must be url")),
+            },
+        })
+    }
+}
+
+#[derive(Debug)]
+pub struct ObjectsQuery {
+    pub page: PageQuery,
+    pub(crate) style: Style,
+}
+
+/// Which of the three listings of objects was asked for, with what its answer repeats.
+#[derive(Debug)]
+pub(crate) enum Style {
+    V1,
+    V2 {
+        token: Option<String>,
+        start_after: Option<String>,
+        with_owner: bool,
+    },
+    Versions {
+        version_marker: String,
+    },
+}
+
+pub(crate) fn objects(request: &S3Request) -> S3Result<S3Operation> {
+    let page = PageQuery::parse(&request.query, "marker", "max-keys")?;
+    Ok(S3Operation::ListObjects(ObjectsQuery { page, style: Style::V1 }))
+}
+
+pub(crate) fn objects_v2(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+    let invalid = |name, rule| S3Error::invalid_argument(name, &query.text(name), rule);
+    let mut page = PageQuery::parse(query, "start-after", "max-keys")?;
+    let token = query.get("continuation-token");
+    if let Some(token) = token.filter(|token| !token.is_empty()) {
+        let key = token
+            .strip_prefix(TOKEN_VERSION)
+            .and_then(|rest| String::from_utf8(from_base64(rest)?).ok());
+        page.after = key.ok_or_else(|| invalid("continuation-token", "must come from the page before"))?;
+    }
+    let style = Style::V2 {
+        token: token.map(str::to_owned),
+        start_after: query.get("start-after").map(str::to_owned),
+        with_owner: query
+            .get("fetch-owner")
+            .map_or(Some(false), boolean)
+            .ok_or_else(|| invalid("fetch-owner", "must be true or false"))?,
+    };
+    Ok(S3Operation::ListObjects(ObjectsQuery { page, style }))
+}
+
+pub(crate) fn continuation_token(key: &str) -> String {
+    format!("{TOKEN_VERSION}{}", base64(key.as_bytes()))
+}
+
+pub(crate) fn versions(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+    let page = PageQuery::parse(query, "key-marker", "max-keys")?;
+    let style = Style::Versions {
+        version_marker: query.text("version-id-marker"),
+    };
+    Ok(S3Operation::ListObjects(ObjectsQuery { page, style }))
+}
+
+#[derive(Debug)]
+pub struct UploadsQuery {
+    pub page: PageQuery,
+    /// Uploads of the key `page.after` are listed, too, if they come after this one.
+    pub after_upload: Option<UploadName>,
+}
+
+pub(crate) fn uploads(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+    let page = PageQuery::parse(query, "key-marker", "max-uploads")?;
+    // S3 ignores the marker of an upload without the marker of a key.
+    let marker = query
+        .get("upload-id-marker")
+        .filter(|id| !id.is_empty() && !page.after.is_empty());
+    let after_upload = marker.map(UploadName::parse).transpose()?;
+    Ok(S3Operation::ListMultipartUploads(UploadsQuery { page, after_upload }))
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PartsQuery {
+    /// Only parts with a higher number.
+    pub after: u32,
+    pub count_max: u32,
+}
+
+impl PartsQuery {
+    pub(super) fn parse(count: Option<&str>, marker: Option<&str>) -> S3Result<Self> {
+        Ok(Self {
+            after: number("part-number-marker", marker)?
+                .unwrap_or(0)
+                .try_into()
+                .unwrap_or(u32::MAX),
+            count_max: page_size("max-parts", count)?,
+        })
+    }
+}
+
+pub(crate) fn parts(request: &S3Request) -> S3Result<S3Operation> {
+    let page = PartsQuery::parse(request.query.get("max-parts"), request.query.get("part-number-marker"))?;
+    Ok(S3Operation::ListParts(objects::upload(request)?, page))
+}
+
+#[derive(Debug)]
+pub struct BucketsQuery {
+    pub(crate) prefix: Option<String>,
+    pub(crate) after: String,
+    pub(crate) region: Option<String>,
+    pub(crate) count_max: usize,
+    /// S3 tells the region of each bucket if the request has one of its parameters.
+    pub(crate) with_region: bool,
+}
+
+pub(crate) fn buckets(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+    let count_max = number("max-buckets", query.get("max-buckets"))?.unwrap_or(BUCKETS_MAX);
+    if !(1..=BUCKETS_MAX).contains(&count_max) {
+        return Err(S3Error::invalid_argument(
+            "max-buckets",
+            &count_max.to_string(),
+            "must be between 1 and 10000",
+        ));
+    }
+    Ok(S3Operation::ListBuckets(BucketsQuery {
+        prefix: query.get("prefix").map(str::to_owned),
+        after: query.text("continuation-token"),
+        region: query.get("bucket-region").map(str::to_owned),
+        count_max: count_max as usize,
+        with_region: ["prefix", "continuation-token", "bucket-region", "max-buckets"]
+            .iter()
+            .any(|name| query.get(name).is_some()),
+    }))
+}
+
+fn page_size(name: &str, text: Option<&str>) -> S3Result<u32> {
+    Ok(number(name, text)?.unwrap_or(u64::MAX).min(PAGE_ENTRIES_MAX.into()) as u32)
+}
+
+fn number(name: &str, text: Option<&str>) -> S3Result<Option<u64>> {
+    let parse =
+        |text| headers::number(text).ok_or_else(|| S3Error::invalid_argument(name, text, "must be a number from 0"));
+    text.filter(|text| !text.is_empty()).map(parse).transpose()
+}

@@ -1,0 +1,78 @@
+//! What a request asks for, as types. Bucket and key stay in the [`crate::request::S3Request`].
+
+pub mod documents;
+pub mod listings;
+pub mod objects;
+
+use std::ops::Range;
+
+use crate::checksum::UploadChecksum;
+use crate::error::{ErrorCode, S3Error, S3Result};
+use crate::form::FormSuccess;
+use crate::multipart::{UploadCompletion, UploadName};
+use documents::DeleteList;
+use listings::{BucketsQuery, ObjectsQuery, PartsQuery, UploadsQuery};
+use objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
+
+/// An operation with all its inputs but the body. Lists of pairs are the headers to store.
+#[derive(Debug)]
+pub enum S3Operation {
+    ListBuckets(BucketsQuery),
+    CreateBucket {
+        region: Option<String>,
+    },
+    HeadBucket,
+    DeleteBucket,
+    GetBucketLocation,
+    /// Both versions of ListObjects, and ListObjectVersions.
+    ListObjects(ObjectsQuery),
+    PutObject(Vec<(String, String)>),
+    PostObject(Vec<(String, String)>, FormSuccess),
+    /// GetObject or HeadObject.
+    ReadObject(ReadOptions),
+    GetObjectAttributes(AttributesQuery),
+    CopyObject(CopyFrom, CopyChanges),
+    DeleteObject,
+    DeleteObjects(DeleteList),
+    CreateMultipartUpload(Vec<(String, String)>, Option<UploadChecksum>),
+    UploadPart(UploadName, u16),
+    UploadPartCopy(UploadName, u16, CopyFrom, Option<Range<u64>>),
+    CompleteMultipartUpload(UploadName, UploadCompletion),
+    AbortMultipartUpload(UploadName),
+    ListParts(UploadName, PartsQuery),
+    ListMultipartUploads(UploadsQuery),
+    /// Reads or removes a setting that Holdfast does not have.
+    Unset(Unset),
+}
+
+/// AWS's answer for a setting that was never made. Clients that ask before they act can go on.
+#[derive(Clone, Copy, Debug)]
+pub enum Unset {
+    /// A document: its root, and what stands in it.
+    Empty(&'static str, &'static str),
+    /// An error: its code, and what the bucket lacks.
+    Missing(ErrorCode, &'static str),
+    /// An ACL that gives the owner full control.
+    OwnerOnly,
+    Deleted,
+}
+
+/// An object in a bucket without versioning has one version, `null`.
+pub(crate) fn check_version(version: Option<&str>, is_deletion: bool) -> S3Result<()> {
+    match version {
+        None | Some("null") => Ok(()),
+        Some(_) if is_deletion => Err(S3Error::not_implemented("Deleting a version by its id")),
+        Some(id) => Err(ErrorCode::NoSuchVersion
+            .because("The specified version does not exist.")
+            .with("VersionId", id)),
+    }
+}
+
+/// A truth value as XML Schema writes it, or as Python does.
+fn boolean(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "1" => Some(true),
+        "false" | "0" => Some(false),
+        _ => None,
+    }
+}

@@ -1,0 +1,215 @@
+//! Parses requests about one object or one upload that say everything in their head.
+
+use http::header::{IF_RANGE, RANGE};
+use http::{HeaderName, HeaderValue, Method};
+
+use super::listings::PartsQuery;
+use super::{S3Operation, check_version};
+use crate::checksum::{ALGORITHM_HEADER, Algorithm, TYPE_HEADER, UploadChecksum};
+use crate::error::ErrorCode::InvalidRequest;
+use crate::error::{S3Error, S3Result};
+use crate::multipart::{UploadName, part_number};
+use crate::object_headers::{self, WEBSITE_REDIRECT};
+use crate::preconditions::Preconditions;
+use crate::range::ByteRange;
+use crate::request::{S3Request, header_line};
+use crate::{names, table, url};
+
+/// The inputs of GetObject and HeadObject.
+#[derive(Debug)]
+pub struct ReadOptions {
+    pub with_body: bool,
+    pub preconditions: Preconditions,
+    pub range: Option<ByteRange>,
+    pub if_range: Option<String>,
+    pub part_number: Option<u16>,
+    pub with_checksum: bool,
+    /// Headers that the response gets in place of the stored ones.
+    pub overrides: Vec<(HeaderName, HeaderValue)>,
+}
+
+pub(crate) fn read(request: &S3Request) -> S3Result<S3Operation> {
+    let range = request.header(RANGE).and_then(|value| ByteRange::parse(&value));
+    let part_number = request.query.get("partNumber").map(part_number).transpose()?;
+    if range.is_some() && part_number.is_some() {
+        return Err(InvalidRequest.because("Cannot specify both Range header and partNumber query parameter."));
+    }
+    let overrides = request.query.iter().filter_map(|(name, value)| {
+        let name = name.strip_prefix("response-")?;
+        (object_headers::is_stored(name) && !name.starts_with("x-amz-")).then(|| header_line(name, value))
+    });
+    Ok(S3Operation::ReadObject(ReadOptions {
+        with_body: request.head.method == Method::GET,
+        preconditions: Preconditions::from_headers(&request.head.headers),
+        range,
+        if_range: request.header(IF_RANGE).map(String::from),
+        part_number,
+        with_checksum: request
+            .header("x-amz-checksum-mode")
+            .is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")),
+        overrides: overrides.collect::<S3Result<_>>()?,
+    }))
+}
+
+/// The inputs of GetObjectAttributes.
+#[derive(Debug)]
+pub struct AttributesQuery {
+    names: String,
+    pub preconditions: Preconditions,
+    pub parts: PartsQuery,
+}
+
+impl AttributesQuery {
+    #[must_use]
+    pub fn wants(&self, attribute: &str) -> bool {
+        self.names.split(',').any(|name| name.trim() == attribute)
+    }
+}
+
+pub(crate) fn attributes(request: &S3Request) -> S3Result<S3Operation> {
+    const KNOWN: &str = "ETag Checksum ObjectParts StorageClass ObjectSize";
+    let names = request
+        .header("x-amz-object-attributes")
+        .unwrap_or_default()
+        .into_owned();
+    if !names.split(',').all(|name| table::lists(KNOWN, name.trim(), "")) {
+        return Err(S3Error::invalid_argument(
+            "x-amz-object-attributes",
+            &names,
+            &format!("must list some of: {KNOWN}"),
+        ));
+    }
+    let [count, marker] = ["x-amz-max-parts", "x-amz-part-number-marker"].map(|name| request.header(name));
+    Ok(S3Operation::GetObjectAttributes(AttributesQuery {
+        names,
+        preconditions: Preconditions::from_headers(&request.head.headers),
+        parts: PartsQuery::parse(count.as_deref(), marker.as_deref())?,
+    }))
+}
+
+pub(crate) fn put(request: &S3Request) -> S3Result<S3Operation> {
+    object_headers::from_request(&request.head.headers).map(S3Operation::PutObject)
+}
+
+/// The source of a copy.
+#[derive(Debug)]
+pub struct CopyFrom {
+    pub bucket: String,
+    pub key: String,
+    pub preconditions: Preconditions,
+}
+
+/// What a copy does otherwise than its source.
+#[derive(Debug)]
+pub struct CopyChanges {
+    /// The headers of the request that can be stored.
+    pub headers: Vec<(String, String)>,
+    /// Whether they take the place of the source's.
+    pub replaces_headers: bool,
+    pub algorithm: Option<Algorithm>,
+}
+
+fn copy_source(request: &S3Request) -> S3Result<CopyFrom> {
+    let value = request.header("x-amz-copy-source").unwrap_or_default();
+    let invalid = || S3Error::invalid_argument("x-amz-copy-source", &value, "must be BUCKET/KEY, percent-encoded");
+    let (path, version) = value
+        .split_once("?versionId=")
+        .map_or((&*value, None), |(path, id)| (path, Some(id)));
+    let path = url::decode(path).map_err(|_| invalid())?;
+    let (bucket, key) = path
+        .strip_prefix('/')
+        .unwrap_or(&path)
+        .split_once('/')
+        .ok_or_else(invalid)?;
+    if bucket.starts_with("arn:") {
+        return Err(S3Error::not_implemented("Copying from an access point"));
+    }
+    names::check_bucket_name(bucket)
+        .and(names::check_key(key))
+        .map_err(|_| invalid())?;
+    check_version(version, false)?;
+    Ok(CopyFrom {
+        bucket: bucket.to_owned(),
+        key: key.to_owned(),
+        preconditions: Preconditions::of_copy_source(&request.head.headers),
+    })
+}
+
+pub(crate) fn copy(request: &S3Request) -> S3Result<S3Operation> {
+    let source = copy_source(request)?;
+    let replaces_headers = match request.header("x-amz-metadata-directive").as_deref() {
+        None | Some("" | "COPY") => false,
+        Some("REPLACE") => true,
+        Some(other) => {
+            return Err(S3Error::invalid_argument(
+                "x-amz-metadata-directive",
+                other,
+                "must be COPY or REPLACE",
+            ));
+        }
+    };
+    let changes = [WEBSITE_REDIRECT, "x-amz-storage-class", ALGORITHM_HEADER];
+    let is_changed = replaces_headers || changes.iter().any(|name| request.header(*name).is_some());
+    if source.bucket == request.bucket && source.key == request.key && !is_changed {
+        return Err(InvalidRequest.because(
+            "This copy request is illegal because it is trying to copy an object to itself without changing the \
+             object's metadata, storage class, website redirect location or encryption attributes.",
+        ));
+    }
+    let options = CopyChanges {
+        headers: object_headers::from_request(&request.head.headers)?,
+        replaces_headers,
+        algorithm: request
+            .header(ALGORITHM_HEADER)
+            .as_deref()
+            .map(Algorithm::from_name)
+            .transpose()?,
+    };
+    Ok(S3Operation::CopyObject(source, options))
+}
+
+pub(crate) fn create_upload(request: &S3Request) -> S3Result<S3Operation> {
+    let [algorithm, kind] =
+        [ALGORITHM_HEADER, TYPE_HEADER].map(|name| request.header(name).filter(|value| !value.is_empty()));
+    let checksum = UploadChecksum::from_names(algorithm.as_deref(), kind.as_deref())?;
+    Ok(S3Operation::CreateMultipartUpload(
+        object_headers::from_request(&request.head.headers)?,
+        checksum,
+    ))
+}
+
+pub(super) fn upload(request: &S3Request) -> S3Result<UploadName> {
+    UploadName::parse(&request.query.text("uploadId"))
+}
+
+pub(crate) fn upload_part(request: &S3Request) -> S3Result<S3Operation> {
+    let number = part_number(&request.query.text("partNumber"))?;
+    Ok(S3Operation::UploadPart(upload(request)?, number))
+}
+
+pub(crate) fn copy_part(request: &S3Request) -> S3Result<S3Operation> {
+    let number = part_number(&request.query.text("partNumber"))?;
+    let range = request
+        .header("x-amz-copy-source-range")
+        .map(|value| match ByteRange::parse(&value) {
+            Some(ByteRange::From {
+                first,
+                last: Some(last),
+            }) => Ok(first..last.saturating_add(1)),
+            _ => Err(S3Error::invalid_argument(
+                "x-amz-copy-source-range",
+                &value,
+                "must be bytes=FIRST-LAST",
+            )),
+        });
+    Ok(S3Operation::UploadPartCopy(
+        upload(request)?,
+        number,
+        copy_source(request)?,
+        range.transpose()?,
+    ))
+}
+
+pub(crate) fn abort_upload(request: &S3Request) -> S3Result<S3Operation> {
+    upload(request).map(S3Operation::AbortMultipartUpload)
+}

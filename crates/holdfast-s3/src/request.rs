@@ -1,0 +1,212 @@
+//! The head of a request: which bucket and key it is about, and who says that they signed it.
+
+use std::borrow::Cow;
+
+use http::header::{AUTHORIZATION, AsHeaderName, HOST};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::checksum::Algorithm;
+use crate::error::ErrorCode::{AccessDenied, InvalidRequest, InvalidURI, RequestHeaderSectionTooLarge};
+use crate::error::{S3Error, S3Result};
+use crate::signature::{self, CONTENT_SHA256, Signature};
+use crate::url::{self, Parameters};
+use crate::{headers, names};
+
+/// What the protocol must know of the server.
+#[derive(Clone, Debug)]
+pub struct S3Endpoint {
+    /// Domains under which `bucket.domain` names a bucket.
+    pub base_domains: Vec<String>,
+    pub is_https: bool,
+    /// Largest size of path, query and headers together.
+    pub head_bytes_max: usize,
+    /// Whether URLs and forms may be signed with SigV2.
+    pub accepts_sigv2: bool,
+}
+
+/// A request without its body.
+#[derive(Debug)]
+pub struct S3Request {
+    pub head: Parts,
+    /// Empty for a request about the whole service.
+    pub bucket: String,
+    /// Empty for a request about a bucket.
+    pub key: String,
+    pub(crate) query: Parameters,
+    pub(crate) is_virtual_hosted: bool,
+}
+
+impl S3Request {
+    pub fn parse(head: Parts, endpoint: &S3Endpoint) -> S3Result<Self> {
+        let lines = head
+            .headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 4);
+        if lines.sum::<usize>() + head.uri.path_and_query().map_or(0, |uri| uri.as_str().len())
+            > endpoint.head_bytes_max
+        {
+            let error = RequestHeaderSectionTooLarge.because("Your request's URL and headers exceed the maximum size.");
+            return Err(error.with("MaxSizeAllowed", endpoint.head_bytes_max));
+        }
+        let path = url::decode(head.uri.path())?;
+        let path = path
+            .strip_prefix('/')
+            .ok_or_else(|| InvalidURI.because("The path must begin with a slash."))?;
+        let hosted = bucket_in_host(&host(&head), &endpoint.base_domains);
+        let (bucket, key) = match &hosted {
+            Some(bucket) => (bucket.as_str(), path),
+            None => path.split_once('/').unwrap_or((path, "")),
+        };
+        if hosted.is_some() || !path.is_empty() {
+            names::check_bucket_name(bucket)?;
+        }
+        if !key.is_empty() {
+            names::check_key(key)?;
+        }
+        let mut request = Self {
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            query: Parameters::parse(head.uri.query())?,
+            is_virtual_hosted: hosted.is_some(),
+            head,
+        };
+        request.lift_parameters()?;
+        Ok(request)
+    }
+
+    /// Makes headers of `x-amz-*` parameters: clients that presign move headers into the query.
+    fn lift_parameters(&mut self) -> S3Result<()> {
+        let is_sigv2 = self.query.get("Signature").is_some();
+        let mut lifted = HeaderMap::new();
+        for (name, value) in self.query.iter() {
+            let name = name.to_ascii_lowercase();
+            let is_header = match name.strip_prefix("x-amz-") {
+                None | Some("algorithm" | "credential" | "date" | "expires" | "signedheaders" | "signature") => false,
+                // SigV2 signs all of them as headers.
+                Some(_) if is_sigv2 => true,
+                // The holder of a URL may say more of the body than its signer did.
+                Some("content-sha256") => value != "UNSIGNED-PAYLOAD",
+                // Unasked, SDKs presign the checksum of an empty body, whatever will be sent.
+                Some("sdk-checksum-algorithm") => false,
+                Some(_) => Algorithm::from_header(&name).is_none_or(|algorithm| algorithm.of(b"").value != value),
+            };
+            if is_header {
+                lifted.extend([header_line(&name, value)?]);
+            }
+        }
+        for name in lifted.keys() {
+            if self
+                .header(name)
+                .is_some_and(|sent| Some(sent) != headers::value(&lifted, name))
+            {
+                return Err(AccessDenied.because(format!("The header {name} differs from what the URL says.")));
+            }
+        }
+        self.head.headers.extend(lifted);
+        Ok(())
+    }
+
+    /// The signature in the query or in `Authorization`. Refuses a request without one, and one
+    /// that is not valid at this time.
+    pub fn signature(&self, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
+        let signature = if self.query.get("Signature").is_some() {
+            return signature::v2::of_url(self, endpoint, now_s);
+        } else if self.query.get("X-Amz-Signature").is_some() {
+            signature::v4::of_url(&self.head, &self.query, now_s)?
+        } else if self.head.headers.contains_key(AUTHORIZATION) {
+            let signature = signature::v4::of_header(&self.head, &self.query, now_s)?;
+            if !self.head.headers.contains_key(CONTENT_SHA256) {
+                return Err(InvalidRequest.because("Missing required header for this request: x-amz-content-sha256."));
+            }
+            signature
+        } else {
+            return Err(AccessDenied.because("Access Denied: the request is not signed."));
+        };
+        self.refuse_unsigned_headers(&signature)?;
+        Ok(signature)
+    }
+
+    /// SigV4 covers only the headers that it lists. Without this rule, the holder of a URL for one
+    /// upload could add `x-amz-copy-source`, and read any object with the rights of the signer.
+    fn refuse_unsigned_headers(&self, signature: &Signature) -> S3Result<()> {
+        for (name, value) in &self.head.headers {
+            let name = name.as_str();
+            let is_covered = !name.starts_with("x-amz-")
+                // The string to sign has the values of these two.
+                || matches!(name, CONTENT_SHA256 | "x-amz-date")
+                || signature.lists(name)
+                || self.query.iter().any(|pair| pair.0.eq_ignore_ascii_case(name) && pair.1 == value);
+            if !is_covered {
+                let message = format!("There were headers present in the request which were not signed: {name}.");
+                return Err(AccessDenied.because(message).with("HeadersNotSigned", name));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn header(&self, name: impl AsHeaderName) -> Option<Cow<'_, str>> {
+        headers::value(&self.head.headers, name)
+    }
+
+    /// The URL of the object, under the name by which the client reached this server.
+    #[must_use]
+    pub fn object_url(&self, endpoint: &S3Endpoint) -> String {
+        let is_https = endpoint.is_https || self.header("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let scheme = if is_https { "https" } else { "http" };
+        let bucket = if self.is_virtual_hosted {
+            String::new()
+        } else {
+            format!("/{}", self.bucket)
+        };
+        format!("{scheme}://{}{bucket}/{}", host(&self.head), url::encode_key(&self.key))
+    }
+}
+
+/// A parameter or a field of a form as a header.
+pub(crate) fn header_line(name: &str, value: &str) -> S3Result<(HeaderName, HeaderValue)> {
+    let line = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+    line.ok_or_else(|| S3Error::invalid_argument(name, value, "has a character that no HTTP header may hold"))
+}
+
+/// HTTP/2 has the host in the URI.
+pub(crate) fn host(head: &Parts) -> Cow<'_, str> {
+    let authority = || head.uri.authority().map_or("", |authority| authority.as_str()).into();
+    headers::value(&head.headers, HOST).unwrap_or_else(authority)
+}
+
+/// The bucket of `bucket.domain`, by the longest domain that fits. Any other host means that the
+/// bucket is in the path, because clients reach nodes by names that no configuration lists.
+fn bucket_in_host(host: &str, base_domains: &[String]) -> Option<String> {
+    let name = |host: &str| {
+        host.split(':')
+            .next()
+            .unwrap_or_default()
+            .trim_matches('.')
+            .to_ascii_lowercase()
+    };
+    let buckets = base_domains
+        .iter()
+        .filter_map(|domain| match name(host).strip_suffix(&name(domain))? {
+            "" => Some(String::new()),
+            before => before.strip_suffix('.').map(str::to_owned),
+        });
+    buckets.min_by_key(String::len).filter(|bucket| !bucket.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_hosts_under_a_base_domain_name_a_bucket() {
+        let domains = ["example.org".to_owned(), ".S3.example.org:9000".to_owned()];
+        for (host, bucket) in [
+            ("My.Photos.s3.example.org:443", Some("my.photos")),
+            ("photos.example.org", Some("photos")),
+            ("s3.example.org", None),
+            ("notexample.org", None),
+            ("[::1]:9000", None),
+        ] {
+            assert_eq!(super::bucket_in_host(host, &domains).as_deref(), bucket, "{host}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Answers about buckets and their settings.
+
+use http::StatusCode;
+use http::header::LOCATION;
+
+use super::{Account, S3Response, document, empty};
+use crate::error::ErrorCode::{BucketAlreadyOwnedByYou, IllegalLocationConstraintException};
+use crate::error::S3Result;
+use crate::headers;
+use crate::operation::Unset;
+use crate::operation::listings::BucketsQuery;
+
+/// In this region, buckets have no location constraint, and creating one's bucket again succeeds.
+const CLASSIC_REGION: &str = "us-east-1";
+
+/// Refuses to create a bucket in another region.
+pub fn check_region(account: &Account, wanted: Option<&str>) -> S3Result<()> {
+    match wanted.filter(|wanted| *wanted != account.region) {
+        None => Ok(()),
+        Some(wanted) => {
+            let message = format!(
+                "The {wanted} location constraint is incompatible: this cluster is in {}.",
+                account.region
+            );
+            Err(IllegalLocationConstraintException.because(message))
+        }
+    }
+}
+
+pub fn created(account: &Account, bucket: &str, is_new: bool) -> S3Result<S3Response> {
+    if !is_new && account.region != CLASSIC_REGION {
+        return Err(BucketAlreadyOwnedByYou
+            .because("The bucket exists, and you own it.")
+            .with("BucketName", bucket));
+    }
+    let mut response = empty(StatusCode::OK);
+    headers::set(response.headers_mut(), LOCATION, format!("/{bucket}"));
+    Ok(response)
+}
+
+#[must_use]
+pub fn head(account: &Account) -> S3Response {
+    let mut response = empty(StatusCode::OK);
+    headers::set(response.headers_mut(), "x-amz-bucket-region", &account.region);
+    response
+}
+
+#[must_use]
+pub fn location(account: &Account) -> S3Response {
+    let region = if account.region == CLASSIC_REGION {
+        ""
+    } else {
+        &account.region
+    };
+    document("LocationConstraint", |xml| xml.characters(region))
+}
+
+/// One page of all buckets, which come in order, each with its name and its time of creation.
+pub fn list<'a>(account: &Account, query: &BucketsQuery, all: impl Iterator<Item = (&'a str, u64)>) -> S3Response {
+    let is_here = query.region.as_ref().is_none_or(|region| *region == account.region);
+    let prefix = query.prefix.as_deref().unwrap_or_default();
+    let mut wanted = all.filter(|(name, _)| is_here && name.starts_with(prefix) && **name > *query.after);
+    document("ListAllMyBucketsResult", |xml| {
+        let mut last = None;
+        xml.owner(account);
+        xml.element("Buckets", |xml| {
+            for (name, created_ms) in wanted.by_ref().take(query.count_max) {
+                last = Some(name);
+                xml.element("Bucket", |xml| {
+                    xml.text("Name", name);
+                    xml.date("CreationDate", created_ms);
+                    xml.optional("BucketRegion", query.with_region.then_some(&account.region));
+                });
+            }
+        });
+        xml.optional("ContinuationToken", wanted.next().and(last));
+        xml.optional("Prefix", query.prefix.as_deref());
+    })
+}
+
+pub fn unset(account: &Account, bucket: &str, answer: Unset) -> S3Result<S3Response> {
+    match answer {
+        Unset::Empty(root, content) => Ok(document(root, |xml| xml.markup(content))),
+        Unset::Missing(code, what) => Err(code
+            .because(format!("The bucket has no {what}."))
+            .with("BucketName", bucket)),
+        Unset::Deleted => Ok(empty(StatusCode::NO_CONTENT)),
+        Unset::OwnerOnly => Ok(document("AccessControlPolicy", |xml| {
+            xml.owner(account);
+            xml.markup("<AccessControlList><Grant>");
+            xml.markup(r#"<Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser">"#);
+            xml.account(account);
+            xml.markup("</Grantee><Permission>FULL_CONTROL</Permission></Grant></AccessControlList>");
+        })),
+    }
+}

@@ -1,0 +1,213 @@
+//! Pages of objects, uploads and parts.
+
+use super::writes::WriteResult;
+use super::{Account, S3Response, document};
+use crate::checksum::{Algorithm, ChecksumType};
+use crate::multipart::UploadName;
+use crate::operation::listings::{ObjectsQuery, PageQuery, PartsQuery, Style, UploadsQuery, continuation_token};
+use crate::xml::XmlWriter;
+
+/// One page of a listing.
+pub struct ListingPage<'a, T> {
+    pub entries: Vec<T>,
+    pub prefixes: Vec<&'a str>,
+    /// The key or prefix after which the next page begins, if there is one.
+    pub next: Option<&'a str>,
+}
+
+pub struct ObjectSummary<'a> {
+    pub key: &'a str,
+    pub etag: &'a str,
+    pub size: u64,
+    pub modified_ms: u64,
+    pub checksum: Option<(Algorithm, ChecksumType)>,
+}
+
+pub struct UploadSummary<'a> {
+    pub key: &'a str,
+    pub name: UploadName,
+    /// The id of an access key.
+    pub initiator: &'a str,
+    pub created_ms: u64,
+}
+
+#[must_use]
+pub fn objects(
+    account: &Account,
+    bucket: &str,
+    query: &ObjectsQuery,
+    page: &ListingPage<'_, ObjectSummary<'_>>,
+) -> S3Response {
+    let asked = &query.page;
+    let is_versions = matches!(query.style, Style::Versions { .. });
+    document(
+        if is_versions {
+            "ListVersionsResult"
+        } else {
+            "ListBucketResult"
+        },
+        |xml| {
+            xml.reserve(page.entries.len() * 320);
+            xml.text("Name", bucket);
+            xml.value("MaxKeys", asked.count_max);
+            match &query.style {
+                Style::V1 => {
+                    asked.key(xml, "Marker", Some(&asked.after));
+                    // Without a delimiter, clients go on after the last key.
+                    asked.key(xml, "NextMarker", page.next.filter(|_| !asked.delimiter.is_empty()));
+                }
+                Style::V2 { token, start_after, .. } => {
+                    xml.optional("ContinuationToken", token.as_deref());
+                    xml.optional("NextContinuationToken", page.next.map(continuation_token).as_deref());
+                    asked.key(xml, "StartAfter", start_after.as_deref());
+                    xml.value("KeyCount", (page.entries.len() + page.prefixes.len()) as u64);
+                }
+                Style::Versions { version_marker } => {
+                    asked.key(xml, "KeyMarker", Some(&asked.after));
+                    xml.text("VersionIdMarker", version_marker);
+                    asked.key(xml, "NextKeyMarker", page.next);
+                    xml.optional("NextVersionIdMarker", page.next.and(Some("null")));
+                }
+            }
+            asked.entries(
+                xml,
+                page,
+                if is_versions { "Version" } else { "Contents" },
+                |xml, object| {
+                    asked.key(xml, "Key", Some(object.key));
+                    if is_versions {
+                        xml.markup("<VersionId>null</VersionId><IsLatest>true</IsLatest>");
+                    }
+                    xml.date("LastModified", object.modified_ms);
+                    xml.etag(object.etag);
+                    checksum_names(xml, object.checksum);
+                    xml.value("Size", object.size);
+                    if !matches!(query.style, Style::V2 { with_owner: false, .. }) {
+                        xml.owner(account);
+                    }
+                    xml.storage_class();
+                },
+            );
+        },
+    )
+}
+
+#[must_use]
+pub fn uploads(
+    account: &Account,
+    bucket: &str,
+    query: &UploadsQuery,
+    page: &ListingPage<'_, UploadSummary<'_>>,
+) -> S3Response {
+    let asked = &query.page;
+    // A page that ends with a common prefix has no marker of an upload.
+    let last = page.entries.last().filter(|upload| Some(upload.key) == page.next);
+    document("ListMultipartUploadsResult", |xml| {
+        xml.text("Bucket", bucket);
+        asked.key(xml, "KeyMarker", Some(&asked.after));
+        xml.text(
+            "UploadIdMarker",
+            &query.after_upload.map(|name| name.to_string()).unwrap_or_default(),
+        );
+        asked.key(xml, "NextKeyMarker", page.next);
+        xml.optional(
+            "NextUploadIdMarker",
+            last.map(|upload| upload.name.to_string()).as_deref(),
+        );
+        xml.value("MaxUploads", asked.count_max);
+        asked.entries(xml, page, "Upload", |xml, upload| {
+            asked.key(xml, "Key", Some(upload.key));
+            upload.write(xml, account);
+            xml.date("Initiated", upload.created_ms);
+        });
+    })
+}
+
+/// A page of parts, each with its number. `next`: the part after which the next page begins.
+pub fn parts<'a>(
+    account: &Account,
+    bucket: &str,
+    upload: &UploadSummary<'_>,
+    query: PartsQuery,
+    parts: impl Iterator<Item = (u16, WriteResult<'a>)>,
+    next: Option<u16>,
+) -> S3Response {
+    document("ListPartsResult", |xml| {
+        xml.text("Bucket", bucket);
+        xml.text("Key", upload.key);
+        upload.write(xml, account);
+        query.write(xml, next, next.is_some());
+        for (number, part) in parts {
+            xml.element("Part", |xml| {
+                xml.value("PartNumber", number);
+                xml.date("LastModified", part.modified_ms);
+                xml.etag(part.etag);
+                xml.value("Size", part.size);
+                xml.part_checksum(part.checksum.as_ref());
+            });
+        }
+    })
+}
+
+impl PartsQuery {
+    pub(super) fn write(self, xml: &mut XmlWriter, next: Option<u16>, is_truncated: bool) {
+        xml.value("PartNumberMarker", self.after);
+        if let Some(next) = next {
+            xml.value("NextPartNumberMarker", next);
+        }
+        xml.value("MaxParts", self.count_max);
+        xml.value("IsTruncated", is_truncated);
+    }
+}
+
+impl PageQuery {
+    fn key(&self, xml: &mut XmlWriter, name: &str, key: Option<&str>) {
+        if let Some(key) = key {
+            xml.listed(name, key, self.is_url_encoded);
+        }
+    }
+
+    /// Writes what was asked for, then the entries, then the common prefixes.
+    fn entries<T>(
+        &self,
+        xml: &mut XmlWriter,
+        page: &ListingPage<'_, T>,
+        name: &str,
+        write: impl Fn(&mut XmlWriter, &T),
+    ) {
+        self.key(xml, "Prefix", Some(&self.prefix));
+        self.key(
+            xml,
+            "Delimiter",
+            Some(self.delimiter.as_str()).filter(|text| !text.is_empty()),
+        );
+        xml.optional("EncodingType", self.is_url_encoded.then_some("url"));
+        xml.value("IsTruncated", page.next.is_some());
+        for entry in &page.entries {
+            xml.element(name, |xml| write(xml, entry));
+        }
+        for prefix in &page.prefixes {
+            xml.element("CommonPrefixes", |xml| self.key(xml, "Prefix", Some(prefix)));
+        }
+    }
+}
+
+impl UploadSummary<'_> {
+    fn write(&self, xml: &mut XmlWriter, account: &Account) {
+        xml.text("UploadId", &self.name.to_string());
+        xml.element("Initiator", |xml| {
+            xml.text("ID", self.initiator);
+            xml.text("DisplayName", self.initiator);
+        });
+        xml.owner(account);
+        xml.storage_class();
+        checksum_names(xml, self.name.checksum.map(|chosen| (chosen.algorithm, chosen.kind)));
+    }
+}
+
+fn checksum_names(xml: &mut XmlWriter, checksum: Option<(Algorithm, ChecksumType)>) {
+    if let Some((algorithm, kind)) = checksum {
+        xml.text("ChecksumAlgorithm", algorithm.name());
+        xml.text("ChecksumType", kind.name());
+    }
+}

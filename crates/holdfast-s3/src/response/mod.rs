@@ -1,0 +1,114 @@
+//! Writes answers: types in, status, headers and XML out.
+
+pub mod buckets;
+pub mod listings;
+pub mod reads;
+pub mod writes;
+
+use bytes::Bytes;
+use http::header::{CONTENT_RANGE, CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+
+use crate::checksum::{Checksum, ChecksumType, TYPE_HEADER};
+use crate::error::S3Error;
+use crate::headers;
+use crate::xml::{self, XmlWriter};
+
+/// An answer with all its bytes. The server adds the body of an object itself.
+pub type S3Response = Response<Bytes>;
+
+/// Every XML document begins with this.
+pub const XML_DECLARATION: &str = xml::DECLARATION;
+
+/// A cluster is one account in one region. All access keys share its buckets.
+#[derive(Clone, Debug)]
+pub struct Account {
+    /// The canonical user id.
+    pub id: String,
+    pub region: String,
+}
+
+/// An answer without headers and body.
+#[must_use]
+pub fn empty(status: StatusCode) -> S3Response {
+    let mut response = S3Response::default();
+    *response.status_mut() = status;
+    response
+}
+
+/// The answer to a request for `path` that has failed.
+#[must_use]
+pub fn error(error: &S3Error, path: &str, request_id: &str) -> S3Response {
+    let mut response = document("Error", |xml| {
+        xml.text("Code", error.code.name());
+        xml.text("Message", &error.message);
+        for (name, value) in &error.details {
+            xml.text(name, value);
+        }
+        xml.text("Resource", path);
+        xml.text("RequestId", request_id);
+    });
+    *response.status_mut() = error.code.status();
+    if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        headers::set(response.headers_mut(), RETRY_AFTER, "1");
+    }
+    if let Some((_, size)) = error.details.iter().find(|(name, _)| *name == reads::ACTUAL_SIZE) {
+        headers::set(response.headers_mut(), CONTENT_RANGE, format!("bytes */{size}"));
+    }
+    response
+}
+
+fn document(root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
+    let mut response = Response::new(XmlWriter::document(root, content));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    response
+}
+
+fn quoted(etag: &str) -> String {
+    ["\"", etag, "\""].concat()
+}
+
+fn set_object_checksum(response: &mut HeaderMap, checksum: Option<&Checksum>) {
+    if let Some(Checksum { algorithm, value }) = checksum {
+        headers::set(response, algorithm.header(), value);
+        response.insert(TYPE_HEADER, HeaderValue::from_static(ChecksumType::of(value).name()));
+    }
+}
+
+/// Elements that several documents have.
+impl XmlWriter {
+    fn etag(&mut self, etag: &str) {
+        self.markup("<ETag>&quot;");
+        self.characters(etag);
+        self.markup("&quot;</ETag>");
+    }
+
+    fn part_checksum(&mut self, checksum: Option<&Checksum>) {
+        if let Some(Checksum { algorithm, value }) = checksum {
+            self.text(algorithm.element(), value);
+        }
+    }
+
+    fn object_checksum(&mut self, checksum: Option<&Checksum>) {
+        self.part_checksum(checksum);
+        self.optional(
+            "ChecksumType",
+            checksum.map(|checksum| ChecksumType::of(&checksum.value).name()),
+        );
+    }
+
+    fn account(&mut self, account: &Account) {
+        self.text("ID", &account.id);
+        self.markup("<DisplayName>holdfast</DisplayName>");
+    }
+
+    fn owner(&mut self, account: &Account) {
+        self.element("Owner", |xml| xml.account(account));
+    }
+
+    fn storage_class(&mut self) {
+        self.markup("<StorageClass>STANDARD</StorageClass>");
+    }
+}

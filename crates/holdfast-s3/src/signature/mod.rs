@@ -1,0 +1,89 @@
+//! Signatures of requests, presigned URLs and browser forms. S3, REST and gRPC share this one check.
+//!
+//! It has two steps, because the server must look up a secret between them. Reading a [`Signature`]
+//! checks all that needs no secret. [`Signature::verify`] does the rest.
+//!
+//! **Invariants.** Signatures are compared in constant time. The expected one never leaves this
+//! module, so no error and no log can show it.
+
+pub mod sign;
+pub(crate) mod v2;
+pub mod v4;
+
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use sha1::Sha1;
+
+use crate::checksum::from_base64;
+use crate::error::ErrorCode::SignatureDoesNotMatch;
+use crate::error::{S3Error, S3Result};
+use v4::{ChunkSignatures, Scope, SignedHead};
+
+pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
+
+/// A signature that is well-formed and valid at this time, but not verified yet.
+pub struct Signature {
+    pub key_id: String,
+    provided: String,
+    signed: Signed,
+}
+
+/// What a client has signed.
+enum Signed {
+    HeadV4(SignedHead),
+    PolicyV4(Scope, String),
+    /// One of these strings.
+    V2(Vec<String>),
+}
+
+/// What a verified signature says of the body.
+pub enum SignedPayload {
+    Unsigned,
+    /// The receiver must compare this hash once the body has arrived.
+    Sha256([u8; 32]),
+    /// The body is aws-chunked.
+    Chunked {
+        signatures: Option<Box<ChunkSignatures>>,
+        has_trailer: bool,
+    },
+}
+
+impl Signature {
+    /// Verifies the signature with the secret of [`Signature::key_id`].
+    pub fn verify(&self, secret: &str) -> S3Result<SignedPayload> {
+        let verified = match &self.signed {
+            Signed::HeadV4(head) => head.verify(secret, &self.provided),
+            Signed::PolicyV4(scope, policy) => scope
+                .key(secret)
+                .verify(policy, &self.provided)
+                .map(|()| SignedPayload::Unsigned),
+            Signed::V2(strings) => {
+                let provided = from_base64(&self.provided).unwrap_or_default();
+                let fits = |text: &String| hmac::<Sha1>(secret.as_bytes(), text).verify_slice(&provided).is_ok();
+                let payload = strings.iter().any(fits).then_some(SignedPayload::Unsigned);
+                payload.ok_or_else(|| mismatch(&strings[0], &self.provided))
+            }
+        };
+        verified.map_err(|error| error.with("AWSAccessKeyId", &self.key_id))
+    }
+
+    /// Whether this header stands in `SignedHeaders`.
+    pub(crate) fn lists(&self, header: &str) -> bool {
+        matches!(&self.signed, Signed::HeadV4(head) if head.headers.split(';').any(|name| name == header))
+    }
+}
+
+/// The details let people find what a proxy has changed.
+fn mismatch(string_to_sign: &str, provided: &str) -> S3Error {
+    let message = "The request signature we calculated does not match the signature you provided. Check your key and \
+                   signing method.";
+    SignatureDoesNotMatch
+        .because(message)
+        .with("StringToSign", string_to_sign)
+        .with("SignatureProvided", provided)
+}
+
+fn hmac<H: EagerHash>(key: &[u8], message: &str) -> Hmac<H> {
+    Hmac::new_from_slice(key)
+        .expect("HMAC takes a key of any length")
+        .chain_update(message)
+}

@@ -1,0 +1,79 @@
+//! Makes signatures: for requests of the command line, and for links that a node shares.
+
+use http::Request;
+use http::header::{AUTHORIZATION, HOST};
+use http::request::Parts;
+
+use super::CONTENT_SHA256;
+use super::v4::{ALGORITHM, Scope, SignedHead, UNSIGNED_PAYLOAD};
+use crate::error::ErrorCode::{InvalidArgument, InvalidURI};
+use crate::error::S3Result;
+use crate::url::{self, Parameters};
+use crate::{headers, time};
+
+/// Signs with one access key, at one time.
+pub struct RequestSigner<'a> {
+    pub key_id: &'a str,
+    pub secret: &'a str,
+    pub region: &'a str,
+    pub now_s: u64,
+}
+
+impl RequestSigner<'_> {
+    /// Adds `Authorization` and `x-amz-date`. The signature covers the host and all headers. The
+    /// body is unsigned unless `x-amz-content-sha256` says otherwise.
+    pub fn sign(&self, head: &mut Parts) -> S3Result<()> {
+        let payload = headers::value(&head.headers, CONTENT_SHA256)
+            .unwrap_or(UNSIGNED_PAYLOAD.into())
+            .into_owned();
+        headers::set(&mut head.headers, CONTENT_SHA256, &payload);
+        headers::set(&mut head.headers, "x-amz-date", time::amz_date(self.now_s));
+        let names = head
+            .headers
+            .keys()
+            .fold("host".to_owned(), |names, name| names + ";" + name.as_str());
+        let signed = self.canonical(head, &names, &payload)?;
+        let (credential, signature) = (self.credential(), signed.sign(self.secret));
+        let value = format!(
+            "{ALGORITHM} Credential={credential}, SignedHeaders={}, Signature={signature}",
+            signed.headers
+        );
+        headers::set(&mut head.headers, AUTHORIZATION, value);
+        Ok(())
+    }
+
+    /// A URL that reads an object for so many seconds. `bucket_url` is `http://host:port/bucket`.
+    pub fn presign(&self, bucket_url: &str, key: &str, expires_s: u64) -> S3Result<String> {
+        let url = format!(
+            "{bucket_url}/{}?X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={}&X-Amz-Date={}&X-Amz-Expires={expires_s}\
+             &X-Amz-SignedHeaders=host",
+            url::encode_key(key),
+            url::encode_component(&self.credential()),
+            time::amz_date(self.now_s)
+        );
+        let request = Request::get(&url)
+            .body(())
+            .map_err(|_| InvalidURI.because(format!("{bucket_url} is no URL.")))?;
+        let (mut head, ()) = request.into_parts();
+        // Clients omit the default port from `Host`.
+        if let (Some("http"), Some(80)) | (Some("https"), Some(443)) = (head.uri.scheme_str(), head.uri.port_u16()) {
+            headers::set(&mut head.headers, HOST, head.uri.host().unwrap_or_default());
+        }
+        let signature = self.canonical(&head, "host", UNSIGNED_PAYLOAD)?.sign(self.secret);
+        Ok(format!("{url}&X-Amz-Signature={signature}"))
+    }
+
+    fn credential(&self) -> String {
+        format!(
+            "{}/{}/{}/s3/aws4_request",
+            self.key_id,
+            &time::amz_date(self.now_s)[..8],
+            self.region
+        )
+    }
+
+    fn canonical(&self, head: &Parts, names: &str, payload: &str) -> S3Result<SignedHead> {
+        let (_, scope) = Scope::parse(&self.credential(), &time::amz_date(self.now_s), InvalidArgument)?;
+        SignedHead::new(head, &Parameters::parse(head.uri.query())?, scope, names, payload)
+    }
+}

@@ -1,0 +1,90 @@
+//! Signature Version 2, in presigned URLs and browser forms only. boto3 and the aws command line
+//! still make these by default (decision 4).
+
+use http::Method;
+
+use super::v4::{SKEW_S_MAX, refuse_expired};
+use super::{Signature, Signed};
+use crate::error::ErrorCode::{AccessDenied, InvalidRequest};
+use crate::error::{S3Error, S3Result};
+use crate::form::FormFields;
+use crate::limits::EXPIRES_S_MAX;
+use crate::request::{S3Endpoint, S3Request};
+use crate::{headers, table};
+
+/// The parameters that the signature covers, as botocore has them.
+const SIGNED_PARAMETERS: &str = "accelerate acl analytics cors delete inventory lifecycle location logging metrics \
+    notification object-lock partNumber policy replication requestPayment response-* restore select select-type \
+    tagging torrent uploadId uploads versionId versioning versions website";
+
+pub(super) fn unsupported() -> S3Error {
+    InvalidRequest
+        .because("The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.")
+}
+
+pub(crate) fn of_url(request: &S3Request, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
+    let S3Request { head, query, .. } = request;
+    // The signature does not cover newer sub-resources. So a URL for `DELETE /bucket?encryption`
+    // would also delete the bucket.
+    if !endpoint.accepts_sigv2 || (head.method == Method::DELETE && request.key.is_empty()) {
+        return Err(unsupported());
+    }
+    let expires = query.text("Expires");
+    let expires_s = headers::number(&expires).filter(|expires_s| *expires_s <= now_s + EXPIRES_S_MAX + SKEW_S_MAX);
+    let expires_s =
+        expires_s.ok_or_else(|| AccessDenied.because("A presigned URL may be valid for seven days at most."))?;
+    refuse_expired(expires_s, now_s)?;
+
+    let header = |name: &str| request.header(name).unwrap_or_default();
+    let mut text = format!(
+        "{}\n{}\n{}\n{expires}\n",
+        head.method,
+        header("content-md5"),
+        header("content-type")
+    );
+    let mut names: Vec<&str> = head.headers.keys().map(|name| name.as_str()).collect();
+    names.sort_unstable();
+    for name in names.into_iter().filter(|name| name.starts_with("x-amz-")) {
+        text.extend([name, ":", header(name).trim(), "\n"]);
+    }
+    if request.is_virtual_hosted {
+        text.extend(["/", &request.bucket]);
+    }
+    text.push_str(head.uri.path());
+
+    let mut signed: Vec<_> = query
+        .iter()
+        .filter(|(name, value)| table::lists(SIGNED_PARAMETERS, name, value))
+        .collect();
+    signed.sort_by_key(|(name, _)| *name);
+    let mut resources = String::new();
+    for (at, (name, value)) in signed.into_iter().enumerate() {
+        resources.extend([
+            if at == 0 { "?" } else { "&" },
+            name,
+            if value.is_empty() { "" } else { "=" },
+            value,
+        ]);
+    }
+    let mut strings = vec![format!("{text}{resources}")];
+    if request.key.is_empty() {
+        // boto3 signs the path of a bucket with a slash at its end, and sends it without.
+        strings.push(format!("{text}/{resources}"));
+    }
+    Ok(Signature {
+        key_id: query.text("AWSAccessKeyId"),
+        provided: query.text("Signature"),
+        signed: Signed::V2(strings),
+    })
+}
+
+pub(crate) fn of_form(form: &FormFields, endpoint: &S3Endpoint) -> S3Result<Signature> {
+    if !endpoint.accepts_sigv2 {
+        return Err(unsupported());
+    }
+    Ok(Signature {
+        key_id: form.required("awsaccesskeyid")?.to_owned(),
+        provided: form.required("signature")?.to_owned(),
+        signed: Signed::V2(vec![form.required("policy")?.to_owned()]),
+    })
+}

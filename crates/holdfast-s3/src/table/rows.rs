@@ -1,0 +1,230 @@
+//! The rows of the table. The names come from AWS's model of S3, which botocore ships, and
+//! `tests/clients/test_s3_model.py` holds a running server to that model.
+
+use super::Target::{Bucket, Object, Service};
+use super::{OperationRow, Parser, Target};
+use crate::body::BodyKind;
+use crate::error::ErrorCode;
+use crate::error::S3Result;
+use crate::operation::Unset::{Deleted, Empty, Missing, OwnerOnly};
+use crate::operation::{S3Operation, Unset, documents, listings, objects};
+use crate::request::S3Request;
+
+/// Parameters that name an operation.
+pub(super) const SUB_RESOURCES: &str = "abac accelerate acl analytics annotation attributes cors \
+    default-storage-class delete encryption intelligent-tiering inventory legal-hold lifecycle location logging \
+    metadataAnnotationTable metadataConfiguration metadataInventoryTable metadataJournalTable metadataTable metrics \
+    notification object-lock ownershipControls part policy policyStatus publicAccessBlock renameObject replication \
+    requestPayment restore retention select session tagging torrent uploads versioning versions website";
+/// All other parameters that S3 defines.
+pub(super) const PARAMETERS: &str = "annotation-prefix annotationName bucket-region continuation-token delimiter \
+    encoding-type fetch-owner id key-marker list-type marker max-annotation-results max-buckets \
+    max-directory-buckets max-keys max-parts max-uploads part-number-marker partNumber prefix response-* \
+    select-type start-after upload-id-marker uploadId version-id-marker versionId";
+/// Headers that ask for nothing but what Holdfast does anyway.
+pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
+    x-amz-acl=bucket-owner-read x-amz-storage-class=STANDARD x-amz-tagging= x-amz-request-payer x-amz-security-token";
+/// Headers that ask for features which Holdfast does not have.
+pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
+    x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
+    x-amz-bucket-* x-amz-bypass-governance-retention x-amz-mfa x-amz-if-match-* x-amz-write-offset-bytes \
+    x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner";
+/// All other `x-amz-` headers that S3 defines for an operation.
+pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-confirm-remove-self-bucket-access \
+    x-amz-copy-source* x-amz-create-session-mode x-amz-fwd-* x-amz-max-parts x-amz-meta-* x-amz-metadata-directive \
+    x-amz-mp-object-size x-amz-object-* x-amz-optional-object-attributes x-amz-part-number-marker \
+    x-amz-rename-source* x-amz-request-route x-amz-request-token x-amz-sdk-checksum-algorithm \
+    x-amz-skip-destination-validation x-amz-tagging-directive x-amz-transition-default-minimum-object-size \
+    x-amz-website-redirect-location";
+
+const METADATA: &str = "cache-control content-disposition content-encoding content-language content-type expires \
+    x-amz-meta-* x-amz-website-redirect-location";
+const CHECKSUMS: &str = "content-md5 x-amz-checksum-crc* x-amz-checksum-sha* x-amz-checksum-md5 x-amz-checksum-xxhash*";
+const ALGORITHM: &str = "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm";
+const CONDITIONS: &str = "if-match if-none-match if-modified-since if-unmodified-since";
+/// A put of a range would replace the whole object by that range (RFC 9110 §14.5).
+const NOT_ON_WRITES: &str = "if-match if-none-match if-modified-since if-unmodified-since content-range";
+const SOURCE: &str = "x-amz-copy-source-if-*";
+const READ: &[&str] = &[
+    CONDITIONS,
+    "range if-range partNumber versionId response-* x-amz-checksum-mode",
+];
+const PAGE: &str = "prefix delimiter encoding-type";
+/// Some clients send the headers of an object again with each step of its upload.
+const REPEATED: &str = "x-amz-meta-* x-amz-metadata-directive x-amz-checksum-mode";
+/// No object is archived, so none has such a status.
+const RESTORE_STATUS: &str = "x-amz-optional-object-attributes=RestoreStatus";
+const NO_ENTRIES: &str = "<IsTruncated>false</IsTruncated>";
+const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configuration");
+
+pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
+    .with_body(BodyKind::Data)
+    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM])
+    .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode"])
+    .refuses(NOT_ON_WRITES);
+
+/// Of the rows for one method and target, the one without selectors comes last.
+#[rustfmt::skip]
+pub(super) const ROWS: &[OperationRow] = &[
+    row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
+        .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type"])
+        .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm"])
+        .refuses(CONDITIONS),
+    row("UploadPartCopy", ("PUT", Object, "uploadId x-amz-copy-source"), objects::copy_part)
+        .keeps(&["partNumber x-amz-copy-source-range", SOURCE]).ignores(&[REPEATED]).refuses(CONDITIONS),
+    row("UploadPart", ("PUT", Object, "uploadId"), objects::upload_part).with_body(BodyKind::Data)
+        .keeps(&["partNumber content-length", CHECKSUMS, ALGORITHM])
+        .ignores(&[REPEATED, "x-amz-checksum-type"]).refuses(CONDITIONS),
+    document("CompleteMultipartUpload", ("POST", Object, "uploadId"), documents::complete_upload)
+        .with_body(BodyKind::PartList)
+        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*"])
+        .ignores(&[REPEATED, ALGORITHM]).refuses(CONDITIONS),
+    row("AbortMultipartUpload", ("DELETE", Object, "uploadId"), objects::abort_upload).refuses(CONDITIONS),
+    row("ListParts", ("GET", Object, "uploadId"), listings::parts)
+        .keeps(&["max-parts part-number-marker"]).ignores(&["encoding-type"]),
+    row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
+        .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]),
+
+    of_object("GetObjectAcl", "GET", "acl", OwnerOnly),
+    of_object("GetObjectTagging", "GET", "tagging", Empty("Tagging", "<TagSet></TagSet>")),
+    of_object("DeleteObjectTagging", "DELETE", "tagging", Deleted),
+    of_object("GetObjectRetention", "GET", "retention", NO_LOCK),
+    of_object("GetObjectLegalHold", "GET", "legal-hold", NO_LOCK),
+    row("GetObjectAttributes", ("GET", Object, "attributes"), objects::attributes)
+        .keeps(&["versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker", CONDITIONS]),
+    row("GetObject", ("GET", Object, ""), objects::read).keeps(READ),
+    row("HeadObject", ("HEAD", Object, ""), objects::read).keeps(READ),
+    row("CopyObject", ("PUT", Object, "x-amz-copy-source"), objects::copy)
+        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm"])
+        .ignores(&["x-amz-tagging-directive=COPY x-amz-tagging-directive=REPLACE",
+            "x-amz-object-annotation-directive=COPY x-amz-object-annotation-directive=EXCLUDE"])
+        .refuses(NOT_ON_WRITES),
+    PUT_OBJECT,
+    row("DeleteObject", ("DELETE", Object, ""), |_| Ok(S3Operation::DeleteObject))
+        .keeps(&["versionId"]).refuses(CONDITIONS),
+    document("DeleteObjects", ("POST", Bucket, "delete"), documents::delete_objects)
+        .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId Quiet"])
+        .refuses("if-* ETag LastModifiedTime Size"),
+    // The fields of a form are held to the row of PutObject.
+    row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
+
+    get("GetBucketAcl", "acl", OwnerOnly),
+    get("GetBucketVersioning", "versioning", Empty("VersioningConfiguration", "")),
+    get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
+    get("GetBucketNotificationConfiguration", "notification", Empty("NotificationConfiguration", "")),
+    get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
+    get("GetBucketRequestPayment", "requestPayment",
+        Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
+    get("GetBucketOwnershipControls", "ownershipControls",
+        Empty("OwnershipControls", "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>")),
+    get("GetBucketPolicy", "policy", Missing(ErrorCode::NoSuchBucketPolicy, "policy")),
+    get("GetBucketPolicyStatus", "policyStatus", Missing(ErrorCode::NoSuchBucketPolicy, "policy")),
+    get("GetBucketLifecycleConfiguration", "lifecycle", Missing(ErrorCode::NoSuchLifecycleConfiguration, "lifecycle")),
+    get("GetBucketTagging", "tagging", Missing(ErrorCode::NoSuchTagSet, "tags")),
+    get("GetBucketCors", "cors", Missing(ErrorCode::NoSuchCORSConfiguration, "CORS configuration")),
+    get("GetBucketWebsite", "website", Missing(ErrorCode::NoSuchWebsiteConfiguration, "website configuration")),
+    get("GetBucketEncryption", "encryption",
+        Missing(ErrorCode::ServerSideEncryptionConfigurationNotFoundError, "encryption")),
+    get("GetBucketReplication", "replication",
+        Missing(ErrorCode::ReplicationConfigurationNotFoundError, "replication configuration")),
+    get("GetObjectLockConfiguration", "object-lock",
+        Missing(ErrorCode::ObjectLockConfigurationNotFoundError, "Object Lock configuration")),
+    get("GetPublicAccessBlock", "publicAccessBlock",
+        Missing(ErrorCode::NoSuchPublicAccessBlockConfiguration, "public access block")),
+    delete("DeleteBucketPolicy", "policy"),
+    delete("DeleteBucketLifecycle", "lifecycle"),
+    delete("DeleteBucketTagging", "tagging"),
+    delete("DeleteBucketCors", "cors"),
+    delete("DeleteBucketWebsite", "website"),
+    delete("DeleteBucketEncryption", "encryption"),
+    delete("DeleteBucketReplication", "replication"),
+    delete("DeletePublicAccessBlock", "publicAccessBlock"),
+    list("ListBucketAnalyticsConfigurations", "analytics", "ListBucketAnalyticsConfigurationResult"),
+    list("ListBucketIntelligentTieringConfigurations", "intelligent-tiering",
+        "ListBucketIntelligentTieringConfigurationsOutput"),
+    list("ListBucketInventoryConfigurations", "inventory", "ListInventoryConfigurationsResult"),
+    list("ListBucketMetricsConfigurations", "metrics", "ListMetricsConfigurationsResult"),
+
+    row("GetBucketLocation", ("GET", Bucket, "location"), |_| Ok(S3Operation::GetBucketLocation)),
+    row("ListObjectVersions", ("GET", Bucket, "versions"), listings::versions)
+        .keeps(&[PAGE, "max-keys key-marker"]).ignores(&["version-id-marker", RESTORE_STATUS]),
+    row("ListObjectsV2", ("GET", Bucket, "list-type=2"), listings::objects_v2)
+        .keeps(&[PAGE, "max-keys continuation-token start-after fetch-owner"]).ignores(&[RESTORE_STATUS]),
+    row("ListObjects", ("GET", Bucket, ""), listings::objects)
+        .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
+    document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
+        .keeps(&["LocationConstraint", CHECKSUMS, ALGORITHM])
+        .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-object-ownership=BucketOwnerEnforced",
+            "x-amz-bucket-namespace=global"])
+        .refuses("Location Bucket Tags"),
+    row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
+    row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),
+    row("ListBuckets", ("GET", Service, ""), listings::buckets)
+        .keeps(&["prefix max-buckets continuation-token bucket-region"]).ignores(&["delimiter max-keys"])
+        .refuses("max-directory-buckets"),
+];
+
+/// Method, target and selectors.
+type Route = (&'static str, Target, &'static str);
+
+const fn new(name: &'static str, (method, target, selectors): Route, parser: Parser) -> OperationRow {
+    OperationRow {
+        name,
+        body: BodyKind::Nothing,
+        method,
+        target,
+        selectors,
+        kept: &[],
+        without_effect: &[],
+        refused: "",
+        parser,
+    }
+}
+
+const fn row(name: &'static str, route: Route, parse: fn(&S3Request) -> S3Result<S3Operation>) -> OperationRow {
+    new(name, route, Parser::Head(parse))
+}
+
+const fn document(
+    name: &'static str,
+    route: Route,
+    parse: fn(&S3Request, &[u8]) -> S3Result<S3Operation>,
+) -> OperationRow {
+    new(name, route, Parser::Document(parse)).with_body(BodyKind::Document)
+}
+
+const fn get(name: &'static str, selector: &'static str, answer: Unset) -> OperationRow {
+    new(name, ("GET", Bucket, selector), Parser::Unset(answer))
+}
+
+const fn delete(name: &'static str, selector: &'static str) -> OperationRow {
+    new(name, ("DELETE", Bucket, selector), Parser::Unset(Deleted))
+}
+
+const fn list(name: &'static str, selector: &'static str, root: &'static str) -> OperationRow {
+    get(name, selector, Empty(root, NO_ENTRIES))
+        .ignores(&["continuation-token"])
+        .refuses("id")
+}
+
+const fn of_object(name: &'static str, method: &'static str, selector: &'static str, answer: Unset) -> OperationRow {
+    new(name, (method, Object, selector), Parser::Unset(answer)).keeps(&["versionId"])
+}
+
+impl OperationRow {
+    const fn with_body(self, body: BodyKind) -> Self {
+        Self { body, ..self }
+    }
+
+    const fn keeps(self, kept: &'static [&'static str]) -> Self {
+        Self { kept, ..self }
+    }
+
+    const fn ignores(self, without_effect: &'static [&'static str]) -> Self {
+        Self { without_effect, ..self }
+    }
+
+    const fn refuses(self, refused: &'static str) -> Self {
+        Self { refused, ..self }
+    }
+}

@@ -1,0 +1,7 @@
+//! XML in both directions, as far as S3 uses it: elements and text.
+
+mod read;
+mod write;
+
+pub(crate) use read::{Element, malformed, parse};
+pub(crate) use write::{DECLARATION, XmlWriter};

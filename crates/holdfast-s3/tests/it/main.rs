@@ -1,0 +1,5 @@
+//! Tests of the protocol from bytes to operations, without a server.
+
+mod examples;
+mod fuzz;
+mod reader;
