@@ -7,7 +7,7 @@ use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
-use crate::object_store::ObjectStore;
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::serve::ApiConfig;
 use crate::sigv4::{SigV4Header, SignatureError, SignedPayload};
@@ -17,7 +17,7 @@ pub(crate) const ADMIN: &str = "admin";
 
 /// Verifies the credentials of a request.
 pub(crate) struct Authenticator {
-    objects: Arc<dyn ObjectStore>,
+    backend: Arc<Backend>,
     admin_token: Option<blake3::Hash>,
     root_key_id: Option<String>,
 }
@@ -32,16 +32,16 @@ pub(crate) struct Caller {
 }
 
 impl Authenticator {
-    pub(crate) fn new(config: &ApiConfig, objects: Arc<dyn ObjectStore>) -> Self {
+    pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
         Self {
-            objects,
+            backend,
             admin_token: config.admin_token.as_ref().map(|token| blake3::hash(token.as_bytes())),
             root_key_id: config.root_key_id.clone(),
         }
     }
 
-    pub(crate) fn objects(&self) -> &dyn ObjectStore {
-        &*self.objects
+    pub(crate) fn backend(&self) -> &Backend {
+        &self.backend
     }
 
     /// Compares hashes: that takes constant time, and does not reveal the token's length.
@@ -86,8 +86,7 @@ impl Authenticator {
         }
         let signed =
             SigV4Header::parse(value).ok_or_else(|| denied("the Authorization header is neither Bearer nor SigV4"))?;
-        let key = self.objects.access_key(signed.key_id).await;
-        let key = key.map_err(|fault| Problem::read_failed(&fault))?;
+        let key = self.backend.client.access_key(signed.key_id).await?;
         let Some(key) = key.filter(|key| key.state == KeyState::Enabled) else {
             return Err(denied("the access key does not exist or is disabled"));
         };

@@ -1,13 +1,13 @@
 //! Validates requests to create a bucket, for REST and gRPC.
 
-use s3s::path::check_bucket_name;
+use holdfast_node::client::CreateBucket;
+use holdfast_s3::names::check_bucket_name;
 
-use crate::object_store::NewBucket;
 use crate::problem::{ApiResult, Problem};
 
 /// Refuses invalid names and quorum sizes.
-pub(crate) fn validate(name: &str, new: &NewBucket) -> ApiResult<()> {
-    if !check_bucket_name(name) {
+pub(crate) fn validate(name: &str, new: &CreateBucket) -> ApiResult<()> {
+    if check_bucket_name(name).is_err() {
         return Err(Problem::bad_request(
             format!("`{name}` is not a valid bucket name"),
             "use 3 to 63 lower-case letters, digits, dots and hyphens; begin and end with a letter or digit",

@@ -1,27 +1,26 @@
 //! The front ends of a node or gateway: S3, REST, gRPC and the web console.
 //!
-//! They translate requests into calls of the trait [`object_store::ObjectStore`], and its results
-//! into responses. This crate knows nothing of nodes, quorums and disks.
+//! They parse requests, call [`operations`], and print the results.
 //!
 //! - [`serve`]: sockets, TLS, limits, the access log
 //! - [`s3`], [`rest`], [`grpc`]: the protocols
 //! - `console`: the web console; `watch`: what it shows of the whole cluster
 //! - [`ingest`]: receives the body of a write
-//! - [`memory`]: a store in memory, for tests
+//! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
 
 mod authentication;
 pub mod checksum;
+mod clock;
 mod console;
 mod create_bucket_request;
 mod dots;
 pub mod grpc;
 pub mod ingest;
 pub mod limits;
-pub mod memory;
 pub mod object_headers;
-pub mod object_store;
 mod object_validation;
+pub mod operations;
 mod position;
 pub mod preconditions;
 mod problem;
@@ -30,5 +29,6 @@ pub mod response_body;
 pub mod rest;
 pub mod s3;
 pub mod serve;
+pub mod server;
 pub mod sigv4;
 mod watch;

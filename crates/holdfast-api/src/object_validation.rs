@@ -1,11 +1,12 @@
-//! Checks what REST and gRPC clients say about an object: its key and the digests of its body.
+//! Checks what REST and gRPC clients say about an object: its key, versions and digests.
 
-use holdfast_core::ids::KEY_BYTES_MAX;
-use http::StatusCode;
+use holdfast_core::context::Context;
+use holdfast_core::ids::{Dot, KEY_BYTES_MAX};
+use holdfast_s3::digests::{DeclaredDigests, declared_checksum};
 use http::header::HeaderMap;
 
-use crate::checksum::{ALGORITHMS, Algorithm};
-use crate::ingest::ReceivedBody;
+use crate::dots::parse_dot;
+use crate::operations::ObjectRef;
 use crate::problem::Problem;
 
 /// Refuses a key that is empty or too long.
@@ -19,39 +20,25 @@ pub(crate) fn validate_key(key: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The checksum in the headers. Only one is allowed.
-pub(crate) fn declared_checksum(headers: &HeaderMap) -> Result<Option<(Algorithm, &str)>, Problem> {
-    let mut found = None;
-    for algorithm in ALGORITHMS {
-        if let Some(value) = headers.get(algorithm.header()) {
-            if found.is_some() {
-                return Err(Problem::bad_request("the request has several checksums", "send one"));
-            }
-            found = Some((algorithm, value.to_str().unwrap_or_default()));
-        }
-    }
-    Ok(found)
+/// The digests in the headers of a write. A malformed one counts as one that does not match.
+pub(crate) fn declared_digests(headers: &HeaderMap) -> Result<DeclaredDigests, Problem> {
+    declared_checksum(headers)?;
+    DeclaredDigests::from_headers(headers, None).map_err(|error| Problem::bad_digest(error.message))
 }
 
-/// Compares the received body with the digests in the headers.
-pub(crate) fn verify_digests(headers: &HeaderMap, received: &ReceivedBody) -> Result<(), Problem> {
-    let differs = |what: &str| {
-        Err(Problem::new(
-            StatusCode::BAD_REQUEST,
-            "bad_digest",
-            format!("the {what} does not match the received body"),
-            "send it again; nothing was stored",
-        ))
+/// Decodes the causal context that the client sent.
+pub(crate) fn context_of(object: ObjectRef<'_>, token: Option<&str>) -> Result<Option<Context>, Problem> {
+    let foreign = || {
+        Problem::bad_request(
+            "the context belongs to another key or cluster",
+            "send the context of a read or write of the same key, unchanged",
+        )
     };
-    if let Some(given) = headers.get("content-md5") {
-        let ours = crate::checksum::base64(&received.md5);
-        if given.as_bytes() != ours.as_bytes() {
-            return differs("Content-MD5");
-        }
-    }
-    match (declared_checksum(headers)?, received.checksum.as_deref()) {
-        (Some((_, given)), Some(ours)) if given == ours => Ok(()),
-        (Some((algorithm, _)), _) => differs(algorithm.header()),
-        (None, _) => Ok(()),
-    }
+    token.map(|token| object.context(token).ok_or_else(foreign)).transpose()
+}
+
+/// Decodes the dot of the sibling that the client wants.
+pub(crate) fn sibling_of(text: Option<&str>) -> Result<Option<Dot>, Problem> {
+    let malformed = || Problem::bad_request("sibling is not a dot", "use the dot of one of the key's versions");
+    text.map(|text| parse_dot(text).ok_or_else(malformed)).transpose()
 }

@@ -5,15 +5,16 @@
 
 use axum::response::{IntoResponse, Response};
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_node::client::DeleteBucketFault;
+use holdfast_s3::error::{ErrorCode, S3Error};
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
-use crate::ingest::IngestError;
-use crate::object_headers::InvalidHeaders;
-use crate::object_store::{DeleteBucketError, Role};
+use crate::operations::{Backend, OperationError};
 use crate::rest::{SortedJson, one_of};
+use crate::server::NodeControl;
 
 /// A request that failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +60,7 @@ fn failure() -> Object {
 pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
 
 const TRY_AGAIN: &str = "try again with the same request id, so that the write is applied once";
+const SEND_AGAIN: &str = "send it again; nothing was stored";
 const SEE_NODES: &str = "check with GET /v1/cluster which nodes are down, and try again";
 
 impl Problem {
@@ -116,17 +118,13 @@ impl Problem {
         )
     }
 
-    /// Refuses a request that only a node can answer.
-    pub(crate) fn require_node(role: Role, what: &str) -> ApiResult<()> {
-        match role {
-            Role::Node => Ok(()),
-            Role::Gateway => Err(Self::new(
-                StatusCode::NOT_IMPLEMENTED,
-                "not_implemented",
-                format!("a gateway has no {what}"),
-                "ask a node of the cluster",
-            )),
-        }
+    pub(crate) fn range_not_satisfiable(size: u64) -> Self {
+        Self::new(
+            StatusCode::RANGE_NOT_SATISFIABLE,
+            "range_not_satisfiable",
+            format!("the object has {size} bytes"),
+            "request a range within the object",
+        )
     }
 
     pub(crate) fn write_failed(error: &WriteError) -> Self {
@@ -234,58 +232,25 @@ impl Problem {
         }
     }
 
-    pub(crate) fn delete_bucket_failed(error: &DeleteBucketError) -> Self {
+    pub(crate) fn delete_bucket_failed(error: &DeleteBucketFault) -> Self {
         match error {
-            DeleteBucketError::NotEmpty => Self::new(
+            DeleteBucketFault::NotEmpty => Self::new(
                 StatusCode::CONFLICT,
                 "bucket_not_empty",
                 "the bucket contains objects or open uploads",
                 "delete its objects and abort its uploads, then try again",
             ),
-            DeleteBucketError::Read(fault) => Self::read_failed(fault),
-            DeleteBucketError::Write(error) => Self::write_failed(error),
+            DeleteBucketFault::Read(fault) => Self::read_failed(fault),
+            DeleteBucketFault::Write(error) => Self::write_failed(error),
         }
     }
 
-    pub(crate) fn ingest_failed<E: std::fmt::Display>(error: &IngestError<E>) -> Self {
-        match error {
-            IngestError::Source(source) => Self::bad_request(
-                format!("the body did not arrive completely: {source}"),
-                "send it again; nothing was stored",
-            ),
-            IngestError::TooShort | IngestError::TooLong => Self::bad_request(
-                "the length of the body differs from Content-Length",
-                "send it again; nothing was stored",
-            ),
-            IngestError::TooLarge => Self::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "too_large",
-                "the body is larger than 5 GiB",
-                "use a multipart upload",
-            ),
-            IngestError::Stalled => Self::new(
-                StatusCode::REQUEST_TIMEOUT,
-                "stalled",
-                "the client stopped sending the body",
-                "send it again; nothing was stored",
-            ),
-            IngestError::Write(error) => Self::write_failed(error),
-            IngestError::ShuttingDown => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "stopping",
-                "this node is shutting down",
-                "use another node",
-            ),
-        }
+    pub(crate) fn incomplete_body(cause: impl std::fmt::Display) -> Self {
+        Self::bad_request(format!("the body did not arrive completely: {cause}"), SEND_AGAIN)
     }
 
-    pub(crate) fn invalid_headers(refused: &InvalidHeaders) -> Self {
-        let message = match refused {
-            InvalidHeaders::UserMetadataTooLarge => "the x-amz-meta-* headers exceed 2 KiB".to_owned(),
-            InvalidHeaders::TooLarge => "the headers to store exceed 16 KiB".to_owned(),
-            InvalidHeaders::NotText(name) => format!("the value of header {name} is not UTF-8"),
-        };
-        Self::bad_request(message, "send less metadata, and only UTF-8")
+    pub(crate) fn bad_digest(message: String) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "bad_digest", message, SEND_AGAIN)
     }
 
     fn into_json(self) -> ProblemJson {
@@ -297,6 +262,84 @@ impl Problem {
             state_changed: self.state_changed,
             down: self.down,
         }
+    }
+}
+
+impl From<OperationError> for Problem {
+    fn from(error: OperationError) -> Self {
+        use OperationError as E;
+        let (status, word, advice) = match error {
+            E::Read(fault) => return Self::read_failed(&fault),
+            E::Write(error) => return Self::write_failed(&error),
+            E::Invalid(error) => return error.into(),
+            E::NoSuchBucket(name) => return Self::no_such_bucket(&name),
+            E::NoSuchKey(key) => return Self::no_such_object(&key),
+            E::NoSuchUpload => (StatusCode::NOT_FOUND, "no_such_upload", "create a new upload"),
+            E::WrongLength => (StatusCode::BAD_REQUEST, "bad_request", SEND_AGAIN),
+            E::TooLarge { .. } | E::SourceTooLarge => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "use a multipart upload")
+            }
+            E::Stalled => (StatusCode::REQUEST_TIMEOUT, "stalled", SEND_AGAIN),
+            E::ShuttingDown => (StatusCode::SERVICE_UNAVAILABLE, "stopping", "use another node"),
+            E::PreconditionFailed => (
+                StatusCode::PRECONDITION_FAILED,
+                "precondition_failed",
+                "read the object again",
+            ),
+            E::CopyOntoItself | E::SourceRange { .. } | E::OtherAlgorithm(_) | E::OtherChecksumType(_) => {
+                (StatusCode::BAD_REQUEST, "bad_request", "correct the request")
+            }
+            E::NoParts
+            | E::PartOrder
+            | E::InvalidPart { .. }
+            | E::PartTooSmall { .. }
+            | E::PartWithoutChecksum { .. }
+            | E::WrongObjectChecksum(_)
+            | E::WrongObjectSize { .. } => (
+                StatusCode::BAD_REQUEST,
+                "bad_request",
+                "list the parts with GET, send missing ones, and complete again",
+            ),
+        };
+        Self::new(status, word, error.to_string(), advice)
+    }
+}
+
+/// For the rules that REST and gRPC share with S3.
+impl From<S3Error> for Problem {
+    fn from(S3Error { code, message, .. }: S3Error) -> Self {
+        match code {
+            ErrorCode::BadDigest | ErrorCode::InvalidDigest => Self::bad_digest(message),
+            ErrorCode::NotImplemented => Self::new(code.status(), "not_implemented", message, "omit it"),
+            ErrorCode::MetadataTooLarge => Self::bad_request(message, "send less metadata"),
+            _ => Self::bad_request(message, "correct the request"),
+        }
+    }
+}
+
+impl From<ReadFault> for Problem {
+    fn from(fault: ReadFault) -> Self {
+        Self::read_failed(&fault)
+    }
+}
+
+impl From<WriteError> for Problem {
+    fn from(error: WriteError) -> Self {
+        Self::write_failed(&error)
+    }
+}
+
+impl Backend {
+    /// This node. A gateway refuses the request, because it has no `what`.
+    pub(crate) fn require_node(&self, what: &str) -> ApiResult<&dyn NodeControl> {
+        self.server.node().ok_or_else(|| {
+            Problem::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "not_implemented",
+                format!("a gateway has no {what}"),
+                "ask a node of the cluster",
+            )
+        })
     }
 }
 

@@ -10,28 +10,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_core::ids::{BucketId, RequestId};
-
-/// Random bytes from the operating system.
-///
-/// On failure it mixes the clock with an address on the stack. Linux fails only before its random
-/// pool is seeded. Such an id is still unique, but can be guessed.
-#[must_use]
-pub fn random_u128() -> u128 {
-    let mut bytes = [0_u8; 16];
-    if getrandom::fill(&mut bytes).is_err() {
-        let now = std::time::SystemTime::now()
-            .duration_since(std::time::UNIX_EPOCH)
-            .map_or(0, |elapsed| elapsed.as_nanos());
-        let here = std::ptr::from_ref(&bytes).addr() as u128;
-        bytes = (now ^ (here << 64)).to_be_bytes();
-    }
-    u128::from_be_bytes(bytes)
-}
+use holdfast_node::random::{random_u128, unique_id};
 
 /// The id of a write whose client sent none.
 #[must_use]
 pub fn random() -> RequestId {
-    RequestId(random_u128())
+    RequestId(unique_id())
 }
 
 /// Derives the id of a write from what the client sent. Every attempt of one call gets the same id.

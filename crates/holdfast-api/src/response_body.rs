@@ -10,20 +10,20 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use futures_util::StreamExt;
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, stream};
 use holdfast_core::request::ReadFault;
+use holdfast_node::client::BodyReader;
 use http_body::{Body, Frame, SizeHint};
 use s3s::StdError;
 use s3s::stream::{ByteStream, RemainingLength};
-
-use crate::object_store::BodyStream;
 
 /// The bytes of an object, with their announced length.
 pub struct ResponseBody {
     first: Option<Bytes>,
     /// HTTP bodies must be `Sync`, and boxed streams are not. The mutex is never locked, because
     /// polling needs `&mut self`.
-    rest: Mutex<BodyStream>,
+    rest: Mutex<BoxStream<'static, Result<Bytes, ReadFault>>>,
     remaining: u64,
 }
 
@@ -44,17 +44,20 @@ impl ResponseBody {
     ///
     /// # Errors
     /// When the first piece cannot be read, or the body is shorter than `length`.
-    pub async fn begin(mut body: BodyStream, length: u64) -> Result<Self, ReadFault> {
-        let mut first = None;
-        while length > 0 && first.as_ref().is_none_or(Bytes::is_empty) {
-            match body.next().await {
-                Some(piece) => first = Some(piece?),
-                None => return Err(ReadFault::Damaged),
-            }
-        }
+    pub(crate) async fn begin(mut reader: BodyReader, length: u64) -> Result<Self, ReadFault> {
+        let first = match length {
+            0 => Bytes::new(),
+            _ => reader.next().await.ok_or(ReadFault::Damaged)??,
+        };
+        // Most bodies have one piece. An empty stream has no size, so its box allocates nothing.
+        let rest = if first.len() as u64 == length {
+            stream::empty().boxed()
+        } else {
+            stream::unfold(reader, |mut reader| async { Some((reader.next().await?, reader)) }).boxed()
+        };
         Ok(Self {
-            first,
-            rest: Mutex::new(body),
+            first: Some(first),
+            rest: Mutex::new(rest),
             remaining: length,
         })
     }

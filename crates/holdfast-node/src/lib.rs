@@ -14,4 +14,5 @@ mod golden;
 pub mod gossip;
 pub mod identity;
 pub mod peer;
+pub mod random;
 pub mod runtime;

@@ -5,7 +5,6 @@
 #![deny(unsafe_code)]
 
 mod allocator;
-mod backend;
 mod byte_size;
 mod cli;
 mod client;

@@ -12,7 +12,16 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("holdfast-core", &[]),
     ("holdfast-store", &["holdfast-core"]),
     ("holdfast-node", &["holdfast-core", "holdfast-store"]),
-    ("holdfast-api", &["holdfast-core", "holdfast-proto"]),
+    (
+        "holdfast-api",
+        &[
+            "holdfast-core",
+            "holdfast-store",
+            "holdfast-node",
+            "holdfast-proto",
+            "holdfast-s3",
+        ],
+    ),
     ("holdfast-proto", &[]),
     ("holdfast-sim", &["holdfast-core", "holdfast-store"]),
     (

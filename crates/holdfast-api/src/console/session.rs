@@ -17,9 +17,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use holdfast_node::random::random_u128;
 use tokio::sync::broadcast;
-
-use crate::request_id::random_u128;
 
 /// How long a session lasts unless it is renewed, in milliseconds.
 pub(crate) const SESSION_MS: u64 = 15 * 60 * 1000;
@@ -98,7 +97,7 @@ impl Sessions {
         bytes.extend_from_slice(session.principal.as_bytes());
         let code = blake3::keyed_hash(&self.key, &bytes);
         bytes.extend_from_slice(code.as_bytes());
-        crate::checksum::hex(&bytes)
+        holdfast_s3::checksum::hex(&bytes)
     }
 
     /// Decodes a cookie. `None` if it is forged, expired or signed out.

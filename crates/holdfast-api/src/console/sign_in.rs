@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::csrf::{COOKIE_NAME, HEADER, SessionCookie, check_script, is_same_origin};
 use super::session::{SESSION_MS, Session};
+use crate::clock::now_ms;
 use crate::problem::Problem;
 use crate::rest::{RestAuthenticator, document, format_time};
 
@@ -98,8 +99,11 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
             .is_admin_token(given.admin_token.trim())
             .then(|| "admin".to_owned()));
     }
-    let key = authenticator.objects().access_key(given.access_key_id.trim()).await;
-    let key = key.map_err(|fault| Problem::read_failed(&fault))?;
+    let key = authenticator
+        .backend()
+        .client
+        .access_key(given.access_key_id.trim())
+        .await?;
     let secret = blake3::hash(given.secret_access_key.trim().as_bytes());
     // Hashes compare in constant time.
     let key = key.filter(|key| key.state == KeyState::Enabled && blake3::hash(key.secret.as_bytes()) == secret);
@@ -150,9 +154,4 @@ pub(crate) fn cross_origin() -> Problem {
         "the request has a console session, but the console did not send it",
         "send the header Holdfast-Console from the console's own origin, or use the admin token or a signature",
     )
-}
-
-pub(crate) fn now_ms() -> u64 {
-    let elapsed = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    u64::try_from(elapsed.unwrap_or_default().as_millis()).unwrap_or(0)
 }

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use holdfast_core::bucket::Conflict;
+use holdfast_node::client::CreateBucket;
 use holdfast_proto::v1;
 use holdfast_proto::v1::buckets_server::Buckets;
 use tonic::{Request, Response, Status};
 
 use super::messages::{self, NodeNames};
-use super::{GrpcState, caller_of, copies};
+use super::{caller_of, copies};
 use crate::create_bucket_request;
-use crate::object_store::NewBucket;
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 
-pub(super) struct Service(pub(super) Arc<GrpcState>);
+pub(super) struct Service(pub(super) Arc<Backend>);
 
 #[tonic::async_trait]
 impl Buckets for Service {
@@ -31,7 +32,7 @@ impl Buckets for Service {
 
     async fn get(&self, request: Request<v1::GetBucketRequest>) -> Result<Response<v1::GetBucketResponse>, Status> {
         let bucket = self.0.bucket(&request.into_inner().name).await?;
-        let count = self.0.objects.count(&bucket).await;
+        let count = self.0.client.count(bucket.settings).await;
         let count = count.map_err(|fault| Problem::read_failed(&fault))?;
         Ok(Response::new(v1::GetBucketResponse {
             bucket: Some(messages::bucket(&bucket)),
@@ -41,7 +42,7 @@ impl Buckets for Service {
     }
 
     async fn list(&self, _: Request<v1::ListBucketsRequest>) -> Result<Response<Self::ListStream>, Status> {
-        let buckets = self.0.objects.buckets().await;
+        let buckets = self.0.client.buckets().await;
         let buckets = buckets.map_err(|fault| Problem::read_failed(&fault))?;
         let buckets = stream::iter(buckets).map(|bucket| Ok(messages::bucket(&bucket)));
         Ok(Response::new(buckets.boxed()))
@@ -52,16 +53,16 @@ impl Buckets for Service {
         request: Request<v1::DeleteBucketRequest>,
     ) -> Result<Response<v1::DeleteBucketResponse>, Status> {
         let bucket = self.0.bucket(&request.into_inner().name).await?;
-        let coordinator = self.0.objects.delete_bucket(&bucket).await;
+        let coordinator = self.0.client.delete_bucket(&bucket).await;
         let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
         Ok(Response::new(v1::DeleteBucketResponse {
-            node: Some(NodeNames::of(&*self.0.objects).node(coordinator)),
+            node: Some(NodeNames::of(&self.0).node(coordinator)),
         }))
     }
 }
 
 async fn create(
-    app: &GrpcState,
+    backend: &Backend,
     owner: String,
     request: v1::CreateBucketRequest,
 ) -> ApiResult<v1::CreateBucketResponse> {
@@ -78,7 +79,7 @@ async fn create(
             ));
         }
     };
-    let new = NewBucket {
+    let new = CreateBucket {
         owner,
         n: copies(request.n)?,
         r: copies(request.r)?,
@@ -87,11 +88,11 @@ async fn create(
         sloppy: request.sloppy,
     };
     create_bucket_request::validate(&request.name, &new)?;
-    let created = app.objects.create_bucket(&request.name, new).await;
+    let created = backend.client.create_bucket(&request.name, new).await;
     let created = created.map_err(|error| Problem::write_failed(&error))?;
     Ok(v1::CreateBucketResponse {
         bucket: Some(messages::bucket(&created.bucket)),
         created_now: created.created,
-        node: Some(NodeNames::of(&*app.objects).node(created.coordinator)),
+        node: Some(NodeNames::of(backend).node(created.coordinator)),
     })
 }

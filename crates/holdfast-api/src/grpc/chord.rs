@@ -5,17 +5,15 @@ use holdfast_core::ids::Position;
 use holdfast_core::request::ReadFault;
 use holdfast_proto::v1::{self, lookup_request::To};
 
-use super::GrpcState;
 use super::cluster::locate;
 use super::messages::{NodeNames, count};
+use crate::operations::Backend;
 use crate::position;
 use crate::problem::{ApiResult, Problem};
 
-pub(super) fn table(app: &GrpcState) -> ApiResult<v1::ChordTable> {
-    Problem::require_node(app.objects.role(), "place on the ring of Chord")?;
-    let table = app.objects.chord_table();
-    let table = table.ok_or_else(|| Problem::not_implemented("Chord"))?;
-    Ok(table_message(&table, &NodeNames::of(&*app.objects)))
+pub(super) fn table(backend: &Backend) -> ApiResult<v1::ChordTable> {
+    let table = backend.require_node("place on the ring of Chord")?.chord_table();
+    Ok(table_message(&table, &NodeNames::of(backend)))
 }
 
 fn table_message(table: &ChordTable, names: &NodeNames) -> v1::ChordTable {
@@ -36,11 +34,11 @@ fn table_message(table: &ChordTable, names: &NodeNames) -> v1::ChordTable {
 }
 
 /// Finds the node responsible for a position or a key.
-pub(super) async fn lookup(app: &GrpcState, request: v1::LookupRequest) -> ApiResult<v1::ChordWay> {
+pub(super) async fn lookup(backend: &Backend, request: v1::LookupRequest) -> ApiResult<v1::ChordWay> {
     let (to, location) = match request.to {
         Some(To::Position(digits)) => (position::parse(&digits)?, None),
         Some(To::Key(key)) => {
-            let (to, location) = locate(app, key).await?;
+            let (to, location) = locate(backend, key).await?;
             (to, Some(location))
         }
         None => {
@@ -50,10 +48,10 @@ pub(super) async fn lookup(app: &GrpcState, request: v1::LookupRequest) -> ApiRe
             ));
         }
     };
-    let Some(found) = app.objects.chord_lookup(to).await else {
+    let Some(found) = backend.server.chord_lookup(to).await else {
         return Err(Problem::read_failed(&ReadFault::Overloaded));
     };
-    let names = NodeNames::of(&*app.objects);
+    let names = NodeNames::of(backend);
     Ok(v1::ChordWay {
         position: to.to_string(),
         path: places(&names, &found.path),
@@ -79,13 +77,14 @@ mod tests {
     use holdfast_core::ids::NodeId;
 
     use super::*;
-    use crate::memory::{MemoryObjectStore, NODE};
+    use crate::server::MemoryNode;
 
     #[test]
     fn a_table_has_neighbours_and_fingers() {
-        let members = [NODE, NodeId(2), NodeId(3)].map(ChordPeer::of);
+        let members = [MemoryNode::ID, NodeId(2), NodeId(3)].map(ChordPeer::of);
         let table = ChordTable::with_members(members[0], &members, 8);
-        let message = table_message(&table, &NodeNames::of(&MemoryObjectStore::default()));
+        let backend = Backend::new(MemoryNode::start("key", "secret"), std::time::Duration::ZERO);
+        let message = table_message(&table, &NodeNames::of(&backend));
         assert_eq!(message.node.map(|node| node.name).as_deref(), Some("memory-1"));
         assert_eq!(message.position, members[0].at.to_string());
         assert_eq!(message.successors.len(), 2);

@@ -13,21 +13,22 @@ use holdfast_proto::v1::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
 use super::messages::{NodeNames, time};
-use super::{GrpcState, chord, events};
-use crate::object_store::{ClusterView, MemberStatus};
+use super::{chord, events};
 use crate::object_validation::validate_key;
-use crate::problem::{ApiResult, Problem};
+use crate::operations::Backend;
+use crate::problem::ApiResult;
 use crate::serve::ShutdownSignal;
+use crate::server::{ClusterView, MemberStatus};
 
-pub(super) struct Service(pub(super) Arc<GrpcState>);
+pub(super) struct Service(pub(super) Arc<Backend>);
 
 #[tonic::async_trait]
 impl Cluster for Service {
     type WatchStream = BoxStream<'static, Result<v1::Event, Status>>;
 
     async fn view(&self, _: Request<v1::ViewRequest>) -> Result<Response<v1::ClusterView>, Status> {
-        let names = NodeNames::of(&*self.0.objects);
-        Ok(Response::new(view(&self.0.objects.cluster(), &names)))
+        let names = NodeNames::of(&self.0);
+        Ok(Response::new(view(&self.0.server.view(), &names)))
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Result<Response<v1::Location>, Status> {
@@ -44,19 +45,18 @@ impl Cluster for Service {
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        Problem::require_node(self.0.objects.role(), "events")?;
+        self.0.require_node("events")?;
         let stopping = request.extensions().get::<ShutdownSignal>().cloned();
-        Ok(Response::new(events::watch(Arc::clone(&self.0.objects), stopping)))
+        Ok(Response::new(events::watch(Arc::clone(&self.0), stopping)))
     }
 }
 
 /// The position of a key, and the message that describes its placement.
-pub(super) async fn locate(app: &GrpcState, request: v1::LocateRequest) -> ApiResult<(Position, v1::Location)> {
+pub(super) async fn locate(backend: &Backend, request: v1::LocateRequest) -> ApiResult<(Position, v1::Location)> {
     validate_key(&request.key)?;
-    let bucket = app.bucket(&request.bucket).await?;
-    let location = app.objects.locate(&bucket, &request.key).await;
-    let location = location.map_err(|fault| Problem::read_failed(&fault))?;
-    let names = NodeNames::of(&*app.objects);
+    let bucket = backend.bucket(&request.bucket).await?;
+    let location = backend.server.locate(&bucket, &request.key).await?;
+    let names = NodeNames::of(backend);
     let message = v1::Location {
         bucket: request.bucket,
         key: request.key,

@@ -10,45 +10,34 @@ use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::ids::ObjectKey;
 use holdfast_proto::v1::{self, event::What};
-use http::StatusCode;
 use tonic::Status;
 
 use super::cluster::{held_why, member_state};
 use super::messages::{NodeNames, time};
-use crate::object_store::{EventNotice, ObjectStore};
-use crate::problem::Problem;
+use crate::operations::{Backend, OperationError};
 use crate::serve::ShutdownSignal;
+use crate::server::EventNotice;
 
 pub(super) fn watch(
-    objects: Arc<dyn ObjectStore>,
+    backend: Arc<Backend>,
     stopping: Option<ShutdownSignal>,
 ) -> BoxStream<'static, Result<v1::Event, Status>> {
-    let notices = objects.events();
-    let names = NodeNames::of(&*objects);
-    let node = names.node(objects.cluster().node);
-    let events = notices.map(move |notice| Ok(event(&notice, &*objects, &names, &node)));
+    let notices = backend.server.events();
+    let names = NodeNames::of(&backend);
+    let node = names.node(backend.server.view().node);
+    let events = notices.map(move |notice| Ok(event(&notice, &backend, &names, &node)));
     let stopped = match stopping {
         Some(stopping) => stopping.requested().boxed(),
         None => future::pending().boxed(),
     };
-    let farewell = stream::once(async { Err(Status::from(stops())) });
+    let farewell = stream::once(async { Err(Status::from(OperationError::ShuttingDown)) });
     events.take_until(stopped).chain(farewell).boxed()
 }
 
-/// Ends an event stream when the node stops.
-fn stops() -> Problem {
-    Problem::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "stopping",
-        "this node is shutting down",
-        "use another node",
-    )
-}
-
-fn event(notice: &EventNotice, objects: &dyn ObjectStore, names: &NodeNames, node: &v1::Node) -> v1::Event {
+fn event(notice: &EventNotice, backend: &Backend, names: &NodeNames, node: &v1::Node) -> v1::Event {
     let (at, what) = match notice {
         EventNotice::Missed(count) => (None, What::Missed(*count)),
-        EventNotice::Happened { at_ms, event } => (Some(time(*at_ms)), happened(event, objects, names)),
+        EventNotice::Happened { at_ms, event } => (Some(time(*at_ms)), happened(event, backend, names)),
     };
     v1::Event {
         at,
@@ -57,10 +46,10 @@ fn event(notice: &EventNotice, objects: &dyn ObjectStore, names: &NodeNames, nod
     }
 }
 
-fn happened(event: &ClusterEvent, objects: &dyn ObjectStore, names: &NodeNames) -> What {
+fn happened(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> What {
     let node = |id| names.node(id);
     let key_name = |of: &ObjectKey| v1::KeyName {
-        bucket: objects.bucket_name(of.bucket),
+        bucket: backend.bucket_name(of.bucket),
         key: of.key.clone(),
     };
     let hint = |of, home| v1::Hint {

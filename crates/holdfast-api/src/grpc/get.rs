@@ -8,21 +8,17 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::bucket::Conflict;
-use holdfast_core::ids::Dot;
-use holdfast_core::request::{GetOutcome, WantedBodies};
 use holdfast_proto::v1;
 use holdfast_proto::v1::get_object_response::Part;
 use http::StatusCode;
 use http_body_util::BodyDataStream;
 use tonic::Status;
 
-use super::messages::{self, ObjectRef};
+use super::copies;
+use super::messages;
 use super::status::insert;
-use super::{GrpcState, copies};
-use crate::dots::parse_dot;
-use crate::object_store::GetObject;
-use crate::object_validation::validate_key;
+use crate::object_validation::{sibling_of, validate_key};
+use crate::operations::{Backend, ChosenVersion};
 use crate::problem::{ApiResult, Problem};
 use crate::response_body::ResponseBody;
 
@@ -32,61 +28,27 @@ const PIECE_BYTES_MAX: usize = 256 * 1024;
 
 type Parts = BoxStream<'static, Result<v1::GetObjectResponse, Status>>;
 
-pub(super) async fn get(app: &GrpcState, request: v1::GetObjectRequest) -> Result<Parts, Status> {
+pub(super) async fn get(backend: &Backend, request: v1::GetObjectRequest) -> Result<Parts, Status> {
     validate_key(&request.key)?;
-    let wanted_dot = wanted_dot(request.sibling.as_deref())?;
-    let bucket = app.bucket(&request.bucket).await?;
-    let get = GetObject {
-        r: copies(request.r)?,
-        bodies: match wanted_dot {
-            None => WantedBodies::Newest,
-            Some(_) => WantedBodies::All,
-        },
+    let sibling = sibling_of(request.sibling.as_deref())?;
+    let bucket = backend.bucket(&request.bucket).await?;
+    let object = backend.object(&bucket, &request.key);
+    let (got, chosen) = object.get_sibling(sibling, copies(request.r)?, true).await?;
+    let found = messages::found(object, &got);
+    let chosen = match chosen {
+        ChosenVersion::Found(chosen) => chosen,
+        ChosenVersion::Siblings => return Ok(choices(found)),
+        // A put with the context of a deleted key is not concurrent with the deletion.
+        ChosenVersion::Missing => return Err(with_context(Problem::no_such_object(&request.key), &found.context)),
     };
-    let got = app.objects.get(&bucket, &request.key, get).await;
-    let mut got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &request.key,
-    };
-    let found = place.found(&got);
-    if wanted_dot.is_none() && bucket.conflict == Conflict::Siblings && got.record.sibling_count() > 1 {
-        return Ok(choices(found));
-    }
-    let chosen = match wanted_dot {
-        None => got.record.visible(),
-        Some(dot) => got.record.find(dot).filter(|version| !version.content.is_deletion()),
-    };
-    let Some(chosen) = chosen.cloned() else {
-        // The context of a deleted key is useful: a put that carries it is not concurrent with the
-        // deletion.
-        return Err(with_context(Problem::no_such_object(&request.key), &found.context));
-    };
-    let range = cut(&request, chosen.content.size)?;
-    let row = take_row(&mut got, chosen.dot);
+    let range = cut(&request, chosen.version.content.size)?;
     let header = v1::ObjectHeader {
         found: Some(found),
-        version: Some(messages::version(&chosen)),
+        version: Some(messages::version(&chosen.version)),
         offset: range.start,
         length: range.end - range.start,
     };
-    let length = header.length;
-    let body = app.objects.read_body(&bucket, chosen.content.body, row, range);
-    let body = ResponseBody::begin(body, length).await;
-    let body = body.map_err(|fault| Problem::read_failed(&fault))?;
-    Ok(first(header).chain(pieces(body)).boxed())
-}
-
-fn wanted_dot(text: Option<&str>) -> ApiResult<Option<Dot>> {
-    let Some(text) = text else { return Ok(None) };
-    match parse_dot(text) {
-        Some(dot) => Ok(Some(dot)),
-        None => Err(Problem::bad_request(
-            "sibling is not a dot",
-            "use one of the dots that Objects.Stat returns",
-        )),
-    }
+    Ok(first(header).chain(pieces(object.read(&chosen, range).await?)).boxed())
 }
 
 fn first(header: v1::ObjectHeader) -> stream::Iter<std::array::IntoIter<Result<v1::GetObjectResponse, Status>, 1>> {
@@ -132,20 +94,10 @@ fn cut(request: &v1::GetObjectRequest, size: u64) -> ApiResult<Range<u64>> {
         return Ok(size.saturating_sub(last)..size);
     }
     if request.offset > size {
-        return Err(Problem::new(
-            StatusCode::RANGE_NOT_SATISFIABLE,
-            "range_not_satisfiable",
-            format!("the object has {size} bytes"),
-            "request a range within the object",
-        ));
+        return Err(Problem::range_not_satisfiable(size));
     }
     let length = request.length.unwrap_or(u64::MAX);
     Ok(request.offset..request.offset.saturating_add(length).min(size))
-}
-
-fn take_row(got: &mut GetOutcome, dot: Dot) -> Bytes {
-    let at = got.bodies.iter().position(|(of, _)| *of == dot);
-    at.map(|at| got.bodies.swap_remove(at).1).unwrap_or_default()
 }
 
 /// Splits the body into messages without copying it.

@@ -10,7 +10,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::GrpcState;
+use crate::operations::Backend;
 use crate::serve::ShutdownSignal;
 
 /// The service names that clients may ask for. Each is as healthy as the node.
@@ -19,7 +19,7 @@ const SERVICES: [&str; 4] = ["", "holdfast.v1.Buckets", "holdfast.v1.Objects", "
 /// How often a watch checks the node. Without a watch, nothing runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Service(pub(super) Arc<GrpcState>);
+pub(super) struct Service(pub(super) Arc<Backend>);
 
 impl Service {
     fn status(&self, service: &str) -> Option<ServingStatus> {
@@ -27,8 +27,8 @@ impl Service {
     }
 }
 
-fn serving(app: &GrpcState) -> ServingStatus {
-    match app.objects.ready() {
+fn serving(backend: &Backend) -> ServingStatus {
+    match backend.ready() {
         Ok(()) => ServingStatus::Serving,
         Err(_) => ServingStatus::NotServing,
     }
@@ -69,13 +69,13 @@ impl Health for Service {
 }
 
 /// The current status, then each change.
-fn changes(app: Arc<GrpcState>) -> BoxStream<'static, Result<HealthCheckResponse, Status>> {
-    let state = (app, None);
-    stream::unfold(state, |(app, last)| async move {
+fn changes(backend: Arc<Backend>) -> BoxStream<'static, Result<HealthCheckResponse, Status>> {
+    let state = (backend, None);
+    stream::unfold(state, |(backend, last)| async move {
         loop {
-            let now = serving(&app);
+            let now = serving(&backend);
             if last != Some(now) {
-                return Some((Ok(response(now)), (app, Some(now))));
+                return Some((Ok(response(now)), (backend, Some(now))));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

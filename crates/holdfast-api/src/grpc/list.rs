@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::request::PageEntry;
+use holdfast_core::bucket::Bucket;
+use holdfast_core::request::{List, PageEntry};
 use holdfast_proto::v1;
 use tonic::Status;
 
-use super::{GrpcState, messages};
+use super::messages;
 use crate::dots::dot_text;
-use crate::object_store::{BucketRef, ListObjects};
-use crate::problem::{ApiResult, Problem};
+use crate::operations::Backend;
+use crate::problem::ApiResult;
 
 /// Most entries in one message. With keys of full length a message stays well below the 4 MiB that
 /// clients accept.
@@ -20,21 +21,21 @@ const PAGE_ENTRIES_MAX: u32 = 500;
 
 /// The state of a listing.
 struct ListPager {
-    app: Arc<GrpcState>,
-    bucket: BucketRef,
+    backend: Arc<Backend>,
+    bucket: Arc<Bucket>,
     request: v1::ListObjectsRequest,
     /// How many more entries the client wants.
     left: u64,
 }
 
 pub(super) async fn list(
-    app: Arc<GrpcState>,
+    backend: Arc<Backend>,
     request: v1::ListObjectsRequest,
 ) -> ApiResult<BoxStream<'static, Result<v1::ListObjectsResponse, Status>>> {
-    let bucket = app.bucket(&request.bucket).await?;
+    let bucket = backend.bucket(&request.bucket).await?;
     let left = if request.limit == 0 { u64::MAX } else { request.limit };
     let walk = ListPager {
-        app,
+        backend,
         bucket,
         request,
         left,
@@ -49,7 +50,8 @@ pub(super) async fn list(
 impl ListPager {
     /// The next page, and the state to continue from if there is more.
     async fn page(mut self) -> ApiResult<(v1::ListObjectsResponse, Option<Self>)> {
-        let page = ListObjects {
+        let page = List {
+            settings: self.bucket.settings,
             prefix: self.request.prefix.clone(),
             delimiter: self.request.delimiter.clone(),
             after: std::mem::take(&mut self.request.after),
@@ -57,8 +59,7 @@ impl ListPager {
                 .unwrap_or(PAGE_ENTRIES_MAX)
                 .min(PAGE_ENTRIES_MAX),
         };
-        let page = self.app.objects.list(&self.bucket, page).await;
-        let page = page.map_err(|fault| Problem::read_failed(&fault))?;
+        let page = self.backend.list(page).await?;
         self.left = self.left.saturating_sub(page.entries.len() as u64);
         let mut response = v1::ListObjectsResponse {
             next: page.next,

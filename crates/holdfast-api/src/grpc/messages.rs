@@ -11,14 +11,14 @@ use holdfast_proto::v1;
 use prost_types::Timestamp;
 
 use crate::dots::dot_text;
-use crate::object_store::ObjectStore;
+use crate::operations::{Backend, ObjectRef};
 
 /// Names of the members by id.
 pub(super) struct NodeNames(BTreeMap<NodeId, String>);
 
 impl NodeNames {
-    pub(super) fn of(objects: &dyn ObjectStore) -> Self {
-        let members = objects.cluster().members;
+    pub(super) fn of(backend: &Backend) -> Self {
+        let members = backend.server.view().members;
         Self(members.into_iter().map(|member| (member.id, member.name)).collect())
     }
 
@@ -90,56 +90,43 @@ pub(super) fn count(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// An object, by bucket and key.
-pub(super) struct ObjectRef<'a> {
-    pub(super) objects: &'a dyn ObjectStore,
-    pub(super) bucket: &'a Bucket,
-    pub(super) key: &'a str,
+/// The answer to a write.
+pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteOutcome {
+    let names = NodeNames::of(object.backend);
+    v1::WriteOutcome {
+        bucket: object.bucket.name.clone(),
+        key: object.key.to_owned(),
+        dot: dot_text(outcome.dot),
+        etag: outcome.etag.clone(),
+        modified: Some(time(outcome.dot.tick.millis())),
+        siblings: outcome.siblings,
+        context: object.token(&outcome.context),
+        node: Some(names.node(outcome.coordinator)),
+        preference_list: names.nodes(&outcome.preference_list),
+        replicas_written: names.nodes(&outcome.written),
+        pending: names.nodes(&outcome.pending),
+        down: names.nodes(&outcome.down),
+        hinted: names.hinted(&outcome.hinted),
+        clocks: names.clocks(&outcome.clocks),
+    }
 }
 
-impl ObjectRef<'_> {
-    pub(super) fn token(&self, context: &Context) -> String {
-        self.objects.seal_context(self.bucket, self.key, context)
-    }
-
-    /// The answer to a write.
-    pub(super) fn outcome(&self, outcome: &PutOutcome) -> v1::WriteOutcome {
-        let names = NodeNames::of(self.objects);
-        v1::WriteOutcome {
-            bucket: self.bucket.name.clone(),
-            key: self.key.to_owned(),
-            dot: dot_text(outcome.dot),
-            etag: outcome.etag.clone(),
-            modified: Some(time(outcome.dot.tick.millis())),
-            siblings: outcome.siblings,
-            context: self.token(&outcome.context),
-            node: Some(names.node(outcome.coordinator)),
-            preference_list: names.nodes(&outcome.preference_list),
-            replicas_written: names.nodes(&outcome.written),
-            pending: names.nodes(&outcome.pending),
-            down: names.nodes(&outcome.down),
-            hinted: names.hinted(&outcome.hinted),
-            clocks: names.clocks(&outcome.clocks),
-        }
-    }
-
-    /// The answer to a read, without bodies.
-    pub(super) fn found(&self, got: &GetOutcome) -> v1::Found {
-        let names = NodeNames::of(self.objects);
-        v1::Found {
-            bucket: self.bucket.name.clone(),
-            key: self.key.to_owned(),
-            exists: got.record.visible().is_some(),
-            siblings: count(got.record.sibling_count()),
-            versions: got.record.versions().iter().rev().map(version).collect(),
-            context: self.token(got.record.context()),
-            node: Some(names.node(got.coordinator)),
-            preference_list: names.nodes(&got.preference_list),
-            down: names.nodes(&got.down),
-            stand_ins: names.nodes(&got.stand_ins),
-            holders_unheard: names.nodes(&got.holders_unheard),
-            clocks: names.clocks(&got.clocks),
-        }
+/// The answer to a read, without bodies.
+pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
+    let names = NodeNames::of(object.backend);
+    v1::Found {
+        bucket: object.bucket.name.clone(),
+        key: object.key.to_owned(),
+        exists: got.record.visible().is_some(),
+        siblings: count(got.record.sibling_count()),
+        versions: got.record.versions().iter().rev().map(version).collect(),
+        context: object.token(got.record.context()),
+        node: Some(names.node(got.coordinator)),
+        preference_list: names.nodes(&got.preference_list),
+        down: names.nodes(&got.down),
+        stand_ins: names.nodes(&got.stand_ins),
+        holders_unheard: names.nodes(&got.holders_unheard),
+        clocks: names.clocks(&got.clocks),
     }
 }
 

@@ -37,7 +37,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tower_service::Service;
 
 use crate::authentication::{Authenticator, Caller};
-use crate::object_store::{BucketRef, ObjectStore};
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
@@ -61,22 +61,6 @@ pub(crate) struct GrpcApp {
     body_idle_timeout: Duration,
 }
 
-/// State shared by all methods.
-pub(crate) struct GrpcState {
-    objects: Arc<dyn ObjectStore>,
-    body_idle_timeout: Duration,
-}
-
-impl GrpcState {
-    async fn bucket(&self, name: &str) -> ApiResult<BucketRef> {
-        match self.objects.bucket(name).await {
-            Ok(Some(bucket)) => Ok(bucket),
-            Ok(None) => Err(Problem::no_such_bucket(name)),
-            Err(fault) => Err(Problem::read_failed(&fault)),
-        }
-    }
-}
-
 /// Whether a request is gRPC. Other variants, such as grpc-web, are not supported.
 pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
@@ -85,14 +69,10 @@ pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
 }
 
 impl GrpcApp {
-    pub(crate) fn new(config: &ApiConfig, objects: Arc<dyn ObjectStore>) -> Self {
-        let shared = Arc::new(GrpcState {
-            objects: Arc::clone(&objects),
-            body_idle_timeout: config.limits.body_idle_timeout,
-        });
+    pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
         Self {
-            routes: routes(shared),
-            verifier: Authenticator::new(config, objects),
+            routes: routes(Arc::clone(&backend)),
+            verifier: Authenticator::new(config, backend),
             body_idle_timeout: config.limits.body_idle_timeout,
         }
     }
@@ -184,11 +164,11 @@ impl GrpcApp {
     }
 }
 
-fn routes(shared: Arc<GrpcState>) -> Routes {
-    let buckets = BucketsServer::new(buckets::Service(Arc::clone(&shared)));
-    let objects = ObjectsServer::new(objects::Service(Arc::clone(&shared)));
-    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&shared)));
-    let health = HealthServer::new(health::Service(shared));
+fn routes(backend: Arc<Backend>) -> Routes {
+    let buckets = BucketsServer::new(buckets::Service(Arc::clone(&backend)));
+    let objects = ObjectsServer::new(objects::Service(Arc::clone(&backend)));
+    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend)));
+    let health = HealthServer::new(health::Service(backend));
     let routes = Routes::new(buckets.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(objects.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(cluster.max_decoding_message_size(MESSAGE_BYTES_MAX))

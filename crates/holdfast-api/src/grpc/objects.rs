@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
-use holdfast_core::request::{PutValue, WantedBodies};
+use holdfast_core::request::WantedBodies;
 use holdfast_proto::v1;
 use holdfast_proto::v1::objects_server::Objects;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::messages::ObjectRef;
-use super::{GrpcState, caller_of, copies, get, list, put};
-use crate::object_store::{GetObject, PutObject};
-use crate::object_validation::validate_key;
-use crate::problem::{ApiResult, Problem};
+use super::messages;
+use super::{caller_of, copies, get, list, put};
+use crate::object_validation::{context_of, validate_key};
+use crate::operations::{Backend, WriteOptions};
+use crate::problem::ApiResult;
 
-pub(super) struct Service(pub(super) Arc<GrpcState>);
+pub(super) struct Service(pub(super) Arc<Backend>);
 
 #[tonic::async_trait]
 impl Objects for Service {
@@ -49,45 +49,25 @@ impl Objects for Service {
     }
 }
 
-async fn stat(app: &GrpcState, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
+async fn stat(backend: &Backend, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let bucket = app.bucket(&request.bucket).await?;
-    let get = GetObject {
-        r: copies(request.r)?,
-        bodies: WantedBodies::None,
-    };
-    let got = app.objects.get(&bucket, &request.key, get).await;
-    let got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &request.key,
-    };
-    Ok(place.found(&got))
+    let bucket = backend.bucket(&request.bucket).await?;
+    let object = backend.object(&bucket, &request.key);
+    let got = object.record(copies(request.r)?, WantedBodies::None).await?;
+    Ok(messages::found(object, &got))
 }
 
-async fn delete(app: &GrpcState, principal: &str, request: v1::DeleteObjectRequest) -> ApiResult<v1::WriteOutcome> {
+async fn delete(backend: &Backend, principal: &str, request: v1::DeleteObjectRequest) -> ApiResult<v1::WriteOutcome> {
     validate_key(&request.key)?;
-    let bucket = app.bucket(&request.bucket).await?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &request.key,
-    };
-    let put = PutObject {
-        request: put::request_of(
-            request.request_id.as_deref(),
-            principal,
-            "delete",
-            &bucket,
-            &request.key,
-        ),
-        context: put::context_of(&place, request.context.as_deref())?,
-        value: PutValue::Deletion,
+    let bucket = backend.bucket(&request.bucket).await?;
+    let object = backend.object(&bucket, &request.key);
+    // REST derives the same request id, so a retry may use either API.
+    let id = request.request_id.as_deref().map(str::as_bytes);
+    let options = WriteOptions {
+        context: context_of(object, request.context.as_deref())?,
         w: copies(request.w)?,
         wait_all: request.wait_all,
+        ..object.write_options(principal, "delete", id)
     };
-    let outcome = app.objects.put(&bucket, &request.key, put).await;
-    let outcome = outcome.map_err(|error| Problem::write_failed(&error))?;
-    Ok(place.outcome(&outcome))
+    Ok(messages::outcome(object, &object.delete(options).await?))
 }

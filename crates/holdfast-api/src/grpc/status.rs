@@ -9,6 +9,7 @@ use http::{HeaderMap, StatusCode};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
+use crate::operations::OperationError;
 use crate::problem::Problem;
 
 const STATUS: &str = "grpc-status";
@@ -17,6 +18,12 @@ impl From<Problem> for Status {
     fn from(problem: Problem) -> Self {
         let code = code(&problem);
         with_code(problem, code)
+    }
+}
+
+impl From<OperationError> for Status {
+    fn from(error: OperationError) -> Self {
+        Problem::from(error).into()
     }
 }
 

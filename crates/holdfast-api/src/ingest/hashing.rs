@@ -2,11 +2,13 @@
 //! for large ones.
 
 use bytes::Bytes;
+use holdfast_s3::checksum::ChecksumHasher;
+use holdfast_s3::digests::{BodyDigests, DeclaredDigests};
 use md5_many::{Digest, Md5};
+use sha2::Sha256;
 use tokio::task::JoinHandle;
 
-use super::IngestError;
-use crate::checksum::{Algorithm, Hasher};
+use crate::operations::OperationError;
 
 /// Bytes handed to the blocking thread at once. Hashing them takes about two milliseconds, so the
 /// microseconds of a thread switch do not matter.
@@ -27,34 +29,32 @@ pub(super) enum Hashing {
 /// Digests in progress.
 pub(super) struct InPlace {
     md5: Md5,
-    checksum: Option<Hasher>,
-}
-
-/// Finished digests.
-pub(super) struct Digests {
-    pub(super) md5: [u8; 16],
-    pub(super) checksum: Option<String>,
+    sha256: Option<Sha256>,
+    checksum: Option<ChecksumHasher>,
 }
 
 impl InPlace {
-    pub(super) fn new(checksum: Option<Algorithm>) -> Self {
+    pub(super) fn new(declared: &DeclaredDigests) -> Self {
         Self {
             md5: Md5::new(),
-            checksum: checksum.map(Hasher::new),
+            sha256: declared.sha256.map(|_| Sha256::new()),
+            checksum: declared.algorithm.map(ChecksumHasher::new),
         }
     }
 
     pub(super) fn update(&mut self, piece: &[u8]) {
         self.md5.update(piece);
+        self.sha256.iter_mut().for_each(|sha256| sha256.update(piece));
         if let Some(hasher) = &mut self.checksum {
             hasher.update(piece);
         }
     }
 
-    pub(super) fn finish(self) -> Digests {
-        Digests {
+    pub(super) fn finish(self) -> BodyDigests {
+        BodyDigests {
             md5: self.md5.finalize().into(),
-            checksum: self.checksum.map(Hasher::finish),
+            sha256: self.sha256.map(|sha256| sha256.finalize().into()),
+            checksum: self.checksum.map(ChecksumHasher::finish),
         }
     }
 }
@@ -72,11 +72,11 @@ enum Worker {
 }
 
 impl Worker {
-    async fn into_idle<E>(self) -> Result<Box<InPlace>, IngestError<E>> {
+    async fn into_idle(self) -> Result<Box<InPlace>, OperationError> {
         match self {
             Self::Idle(hashes) => Ok(hashes),
             // A blocking task ends without a result only when the runtime is shutting down.
-            Self::Busy(task) => task.await.map_err(|_| IngestError::ShuttingDown),
+            Self::Busy(task) => task.await.map_err(|_| OperationError::ShuttingDown),
         }
     }
 }
@@ -91,7 +91,7 @@ impl Offloaded {
     }
 
     /// Adds a piece. Waits while hashing is slower than the client.
-    pub(super) async fn take<E>(mut self, piece: Bytes) -> Result<Self, IngestError<E>> {
+    pub(super) async fn take(mut self, piece: Bytes) -> Result<Self, OperationError> {
         self.batch_bytes += piece.len();
         self.batch.push(piece);
         if self.batch_bytes < BATCH_BYTES {
@@ -113,7 +113,7 @@ impl Offloaded {
     }
 
     /// Finishes the digests. A small last batch is hashed in place.
-    pub(super) async fn finish<E>(self) -> Result<Digests, IngestError<E>> {
+    pub(super) async fn finish(self) -> Result<BodyDigests, OperationError> {
         let mut hashes = self.worker.into_idle().await?;
         let batch = self.batch;
         if self.batch_bytes as u64 <= super::IN_PLACE_BYTES_MAX {
@@ -125,7 +125,7 @@ impl Offloaded {
             hashes.finish()
         })
         .await
-        .map_err(|_| IngestError::ShuttingDown)
+        .map_err(|_| OperationError::ShuttingDown)
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
         for length in (0..300).chain([4_095, 4_096, 4_999]) {
             let expected: [u8; 16] = md5::Md5::digest(&body[..length]).into();
             for step in [1, 63, 64, 65, 1_000, 5_000] {
-                let mut hashes = InPlace::new(None);
+                let mut hashes = InPlace::new(&Default::default());
                 body[..length].chunks(step).for_each(|piece| hashes.update(piece));
                 assert_eq!(hashes.finish().md5, expected, "{length} bytes by {step}");
             }

@@ -1,10 +1,7 @@
-//! Receives the body of a write: hashes it, stores it, and lets the caller verify it before the
-//! commit.
+//! Receives the body of a write: hashes it, writes it, and compares it with its declared digests.
 //!
-//! Each piece goes to a [`BodyWriter`] as the same reference-counted bytes that came from the
-//! socket. The MD5 digest (the ETag) and the client's checksum are computed on the way
-//! ([`hashing`]). The result is a [`ReceivedBody`]. The caller compares its digests and then calls
-//! [`ReceivedBody::store`].
+//! Each piece goes to a [`ChunkedWriter`] as the same reference-counted bytes that came from the
+//! socket. The digests are computed on the way ([`hashing`]).
 //!
 //! **Invariants.** Dropping a body at any point abandons it, also when the client disconnects.
 //! Nothing is committed before the whole body has been verified. Memory is bounded: two batches for
@@ -19,11 +16,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use holdfast_core::content::{INLINE_BYTES_MAX, StoredBody};
+use holdfast_core::content::INLINE_BYTES_MAX;
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::client::ChunkedWriter;
+use holdfast_s3::checksum::{Checksum, hex};
+use holdfast_s3::digests::DeclaredDigests;
+use holdfast_s3::limits::BODY_BYTES_MAX;
 
-use crate::checksum::{Algorithm, hex};
-use crate::object_store::BodyWriter;
+use crate::operations::OperationError;
 
 use hashing::{Hashing, InPlace, Offloaded};
 use idle_timeout::{IdleTimeout, SlowClient};
@@ -31,124 +31,110 @@ use idle_timeout::{IdleTimeout, SlowClient};
 /// Bodies up to this size are hashed in place: a thread switch costs more than hashing 64 KiB.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
-/// What is known about a body before it arrives, and its limits.
-#[derive(Clone, Copy, Debug)]
-pub struct IngestOptions {
+/// A body that has yet to arrive, and what the client says of it.
+pub struct IncomingBody<S> {
+    pub source: S,
     /// The length that the client announced.
     pub length: Option<u64>,
-    /// Larger bodies are refused.
+    /// A larger body is refused.
     pub bytes_max: u64,
-    /// A checksum to compute besides MD5.
-    pub checksum: Option<Algorithm>,
-    /// How long the client may send nothing.
-    pub idle_timeout: Duration,
+    pub declared: DeclaredDigests,
+    /// Asks the source, once it has ended, for the checksum that came in a trailer.
+    pub trailing_checksum: fn(&mut S) -> Option<String>,
+    /// Places the chunks so that this node is a home of all of them, if possible.
+    pub prefer_local: bool,
 }
 
-/// A body that has arrived completely, but is not committed.
+/// A body that has arrived completely and matches its declared digests, but is not committed.
 pub struct ReceivedBody {
-    writer: Box<dyn BodyWriter>,
-    /// Length in bytes.
-    pub bytes: u64,
-    pub md5: [u8; 16],
-    /// The checksum in base64, if one was requested.
-    pub checksum: Option<String>,
+    pub(crate) writer: ChunkedWriter,
+    pub size: u64,
+    /// The MD5 in hex.
+    pub etag: String,
+    pub checksum: Option<Checksum>,
 }
 
-/// Why a body was not received. Nothing of it is stored.
-#[derive(Debug)]
-pub enum IngestError<E> {
-    /// The source failed, for instance because the client disconnected.
-    Source(E),
-    /// The body ended before its announced length.
-    TooShort,
-    /// The body continued beyond its announced length.
-    TooLong,
-    /// The body is larger than allowed.
-    TooLarge,
-    /// The client sent nothing for too long.
-    Stalled,
-    /// The body could not be written.
-    Write(WriteError),
-    /// The process is shutting down.
-    ShuttingDown,
-}
+impl<S> IncomingBody<S> {
+    /// A body of at most 5 GiB, without a trailer.
+    pub fn new(source: S, length: Option<u64>, declared: DeclaredDigests) -> Self {
+        Self {
+            source,
+            length,
+            bytes_max: BODY_BYTES_MAX,
+            declared,
+            trailing_checksum: |_| None,
+            prefer_local: false,
+        }
+    }
 
-/// Receives a body from `source` and writes it to `writer`.
-///
-/// # Errors
-/// See [`IngestError`]. The writer is dropped, so nothing of the body is stored.
-pub async fn receive_body<S, E>(
-    mut source: S,
-    mut writer: Box<dyn BodyWriter>,
-    options: IngestOptions,
-) -> Result<ReceivedBody, IngestError<E>>
-where
-    S: Stream<Item = Result<Bytes, E>> + Unpin,
-{
-    if options.length.is_some_and(|length| length > options.bytes_max) {
-        return Err(IngestError::TooLarge);
-    }
-    let mut hashing = Hashing::Small(InPlace::new(options.checksum));
-    if options.length.is_none_or(|length| length > INLINE_BYTES_MAX as u64) {
-        writer.begin(options.length).await.map_err(IngestError::Write)?;
-    }
-    let mut idle_timeout = IdleTimeout::new(options.idle_timeout, writer.waiting());
-    let mut bytes = 0_u64;
-    while let Some(piece) = idle_timeout.next(&mut source).await? {
-        let piece = piece.map_err(IngestError::Source)?;
-        if piece.is_empty() {
-            continue;
+    /// Receives the body into `writer`. The client may send nothing for `idle_timeout`.
+    pub(crate) async fn receive<E>(
+        mut self,
+        mut writer: ChunkedWriter,
+        idle_timeout: Duration,
+    ) -> Result<ReceivedBody, E>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Unpin,
+        E: From<OperationError>,
+    {
+        let Self { length, bytes_max, .. } = self;
+        match length {
+            Some(length) if length > bytes_max => return Err(OperationError::TooLarge { bytes_max }.into()),
+            Some(length) if self.prefer_local => writer.prefer_local_part(length),
+            _ => {}
         }
-        bytes += piece.len() as u64;
-        idle_timeout.took(piece.len() as u64);
-        if bytes > options.bytes_max {
-            return Err(IngestError::TooLarge);
+        if length.is_none_or(|length| length > INLINE_BYTES_MAX as u64) {
+            writer.begin(length).await.map_err(OperationError::Write)?;
         }
-        if options.length.is_some_and(|length| bytes > length) {
-            return Err(IngestError::TooLong);
-        }
-        hashing = match hashing {
-            Hashing::Small(mut hashes) if bytes <= IN_PLACE_BYTES_MAX => {
-                hashes.update(&piece);
-                Hashing::Small(hashes)
+        let mut hashing = Hashing::Small(InPlace::new(&self.declared));
+        let mut idle_timeout = IdleTimeout::new(idle_timeout, Some(writer.waiting()));
+        let mut size = 0_u64;
+        while let Some(piece) = idle_timeout
+            .next(&mut self.source)
+            .await
+            .map_err(OperationError::from)?
+        {
+            let piece = piece?;
+            if piece.is_empty() {
+                continue;
             }
-            Hashing::Small(hashes) => Hashing::Large(Offloaded::new(hashes).take(piece.clone()).await?),
-            Hashing::Large(offloaded) => Hashing::Large(offloaded.take(piece.clone()).await?),
+            size += piece.len() as u64;
+            idle_timeout.took(piece.len() as u64);
+            if size > bytes_max {
+                return Err(OperationError::TooLarge { bytes_max }.into());
+            }
+            if length.is_some_and(|length| size > length) {
+                return Err(OperationError::WrongLength.into());
+            }
+            hashing = match hashing {
+                Hashing::Small(mut hashes) if size <= IN_PLACE_BYTES_MAX => {
+                    hashes.update(&piece);
+                    Hashing::Small(hashes)
+                }
+                Hashing::Small(hashes) => Hashing::Large(Offloaded::new(hashes).take(piece.clone()).await?),
+                Hashing::Large(offloaded) => Hashing::Large(offloaded.take(piece.clone()).await?),
+            };
+            writer.write(piece).await.map_err(OperationError::Write)?;
+        }
+        if length.is_some_and(|length| size < length) {
+            return Err(OperationError::WrongLength.into());
+        }
+        let digests = match hashing {
+            Hashing::Small(hashes) => hashes.finish(),
+            Hashing::Large(offloaded) => offloaded.finish().await?,
         };
-        writer.write(piece).await.map_err(IngestError::Write)?;
-    }
-    if options.length.is_some_and(|length| bytes < length) {
-        return Err(IngestError::TooShort);
-    }
-    let digests = match hashing {
-        Hashing::Small(hashes) => hashes.finish(),
-        Hashing::Large(offloaded) => offloaded.finish().await?,
-    };
-    Ok(ReceivedBody {
-        writer,
-        bytes,
-        md5: digests.md5,
-        checksum: digests.checksum,
-    })
-}
-
-impl ReceivedBody {
-    /// The ETag of an object written in one piece.
-    #[must_use]
-    pub fn etag(&self) -> String {
-        hex(&self.md5)
-    }
-
-    /// Waits until the body is on disk, and returns what the commit needs.
-    ///
-    /// # Errors
-    /// When too few homes could store it.
-    pub async fn store(self) -> Result<StoredBody, WriteError> {
-        self.writer.finish().await
+        self.declared.checksum = (self.trailing_checksum)(&mut self.source).or(self.declared.checksum);
+        self.declared.verify(&digests).map_err(OperationError::Invalid)?;
+        Ok(ReceivedBody {
+            writer,
+            size,
+            etag: hex(&digests.md5),
+            checksum: digests.checksum,
+        })
     }
 }
 
-impl<E> From<SlowClient> for IngestError<E> {
+impl From<SlowClient> for OperationError {
     fn from(why: SlowClient) -> Self {
         match why {
             SlowClient::Stalled => Self::Stalled,

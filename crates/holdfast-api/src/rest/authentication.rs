@@ -7,8 +7,9 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use crate::authentication::{ADMIN, Authenticator, Caller};
+use crate::clock::now_ms;
 use crate::console::{Session, SessionCookie, Sessions, sign_in};
-use crate::object_store::ObjectStore;
+use crate::operations::Backend;
 use crate::problem::Problem;
 use crate::serve::ApiConfig;
 use crate::sigv4::SignedPayload;
@@ -22,17 +23,17 @@ pub(crate) struct RestAuthenticator {
 }
 
 impl RestAuthenticator {
-    pub(super) fn new(config: &ApiConfig, objects: Arc<dyn ObjectStore>) -> Self {
+    pub(super) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
         Self {
-            verifier: Authenticator::new(config, objects),
+            verifier: Authenticator::new(config, backend),
             sessions: Arc::new(Sessions::new(config.session_key)),
             is_tls: config.tls.is_some(),
             region: config.region.clone(),
         }
     }
 
-    pub(crate) fn objects(&self) -> &dyn ObjectStore {
-        self.verifier.objects()
+    pub(crate) fn backend(&self) -> &Backend {
+        self.verifier.backend()
     }
 
     /// Whether `token` is the admin token.
@@ -64,8 +65,7 @@ impl RestAuthenticator {
         if session.principal == ADMIN {
             return Ok(caller);
         }
-        let key = self.objects().access_key(&session.principal).await;
-        let key = key.map_err(|fault| Problem::read_failed(&fault))?;
+        let key = self.backend().client.access_key(&session.principal).await?;
         match key.is_some_and(|key| key.state == KeyState::Enabled) {
             true => Ok(caller),
             false => Err(sign_in::session_expired()),
@@ -84,13 +84,13 @@ impl RestAuthenticator {
 
     /// The client of a request with a console session. `None` if it has none.
     async fn console_caller(&self, request: &Parts) -> Option<Result<Caller, Problem>> {
-        let claim = crate::console::check_script(&self.sessions, request, sign_in::now_ms());
+        let claim = crate::console::check_script(&self.sessions, request, now_ms());
         self.session_caller(claim).await
     }
 
     /// The client of a request that an element of a console page sends, such as an image.
     pub(super) async fn element_caller(&self, request: &Parts) -> Result<Caller, Problem> {
-        let claim = crate::console::check_element(&self.sessions, request, sign_in::now_ms());
+        let claim = crate::console::check_element(&self.sessions, request, now_ms());
         match self.session_caller(claim).await {
             Some(admitted) => admitted,
             None => Err(sign_in::session_expired()),

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use holdfast_core::bucket;
 use holdfast_core::bucket::Bucket;
+use holdfast_node::client::CreateBucket;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AllOfBuilder, ObjectBuilder, Schema};
@@ -17,7 +18,6 @@ use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults
 use super::query::Query;
 use crate::authentication::Caller;
 use crate::create_bucket_request;
-use crate::object_store::NewBucket;
 use crate::problem::{ApiResult, Problem};
 
 /// Largest JSON document accepted.
@@ -186,8 +186,7 @@ fn bucket_json(bucket: &Bucket) -> BucketJson {
     responses((status = 200, description = "All buckets, sorted by name", body = Buckets), ReadFaults)
 )]
 pub(super) async fn list(State(app): App) -> ApiResult<SortedJson<Buckets>> {
-    let buckets = app.objects.buckets().await;
-    let buckets = buckets.map_err(|fault| Problem::read_failed(&fault))?;
+    let buckets = app.backend.client.buckets().await?;
     Ok(SortedJson(Buckets {
         status: Success::Success,
         buckets: buckets.iter().map(|bucket| bucket_json(bucket)).collect(),
@@ -205,9 +204,8 @@ pub(super) async fn info(
     State(app): App,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketInfo>> {
-    let bucket = app.bucket(&bucket).await?;
-    let count = app.objects.count(&bucket).await;
-    let count = count.map_err(|fault| Problem::read_failed(&fault))?;
+    let bucket = app.backend.bucket(&bucket).await?;
+    let count = app.backend.client.count(bucket.settings).await?;
     Ok(SortedJson(BucketInfo {
         status: Success::Success,
         bucket: bucket_json(&bucket),
@@ -279,7 +277,7 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         None | Some(Conflict::Newest) => bucket::Conflict::Newest,
         Some(Conflict::Siblings) => bucket::Conflict::Siblings,
     };
-    let new = NewBucket {
+    let new = CreateBucket {
         owner: caller.principal.clone(),
         n: settings.n,
         r: settings.r,
@@ -288,13 +286,12 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         sloppy: settings.sloppy,
     };
     create_bucket_request::validate(&name, &new)?;
-    let created = app.objects.create_bucket(&name, new).await;
-    let created = created.map_err(|error| Problem::write_failed(&error))?;
+    let created = app.backend.client.create_bucket(&name, new).await?;
     let response = SortedJson(BucketMade {
         status: Success::Success,
         bucket: bucket_json(&created.bucket),
         created_now: created.created,
-        node: NodeNames::of(&*app.objects).node(created.coordinator),
+        node: NodeNames::of(&app.backend).node(created.coordinator),
     });
     let status = if created.created {
         StatusCode::CREATED
@@ -316,13 +313,13 @@ pub(super) async fn delete(
     State(app): App,
     Path(InBucket { bucket: name }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketDeleted>> {
-    let bucket = app.bucket(&name).await?;
-    let coordinator = app.objects.delete_bucket(&bucket).await;
+    let bucket = app.backend.bucket(&name).await?;
+    let coordinator = app.backend.client.delete_bucket(&bucket).await;
     let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
     Ok(SortedJson(BucketDeleted {
         status: Success::Success,
         deleted: name,
-        node: NodeNames::of(&*app.objects).node(coordinator),
+        node: NodeNames::of(&app.backend).node(coordinator),
     }))
 }
 

@@ -100,10 +100,8 @@ fn place(names: &NodeNames, peer: ChordPeer) -> ChordNode {
     responses((status = 200, description = "The routing table", body = ChordTableJson), NotThisNode)
 )]
 pub(super) async fn table(State(app): App) -> ApiResult<SortedJson<ChordTableJson>> {
-    Problem::require_node(app.objects.role(), "place on the ring of Chord")?;
-    let table = app.objects.chord_table();
-    let table = table.ok_or_else(|| Problem::not_implemented("Chord"))?;
-    let names = NodeNames::of(&*app.objects);
+    let table = app.backend.require_node("place on the ring of Chord")?.chord_table();
+    let names = NodeNames::of(&app.backend);
     let me = table.me();
     let fingers = table.fingers().map(|(power, peer)| Finger {
         power,
@@ -140,10 +138,10 @@ pub(super) async fn lookup(State(app): App, Query(query): Query<LookupQuery>) ->
             ));
         }
     };
-    let Some(found) = app.objects.chord_lookup(to).await else {
+    let Some(found) = app.backend.server.chord_lookup(to).await else {
         return Err(Problem::read_failed(&ReadFault::Overloaded));
     };
-    let names = NodeNames::of(&*app.objects);
+    let names = NodeNames::of(&app.backend);
     Ok(SortedJson(ChordRoute {
         status: Success::Success,
         position: to.to_string(),

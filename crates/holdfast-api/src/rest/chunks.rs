@@ -15,8 +15,8 @@ use super::json::{Node, NodeNames, SortedJson, Success, dot_text, one_of};
 use super::problem_responses::{BadRequest, NoSuchObject, ReadFaults};
 use super::query::Query;
 use super::upload::Target;
-use crate::object_store::{GetObject, PreferenceLists};
-use crate::problem::{ApiResult, Problem};
+use crate::problem::ApiResult;
+use crate::server::PreferenceLists;
 
 /// Most chunks in one response.
 const CHUNKS_MAX: u32 = 1_000;
@@ -96,22 +96,13 @@ pub(super) async fn read(
     Target { bucket, key }: Target,
     Query(query): Query<ChunkQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
-    let bucket = app.bucket(&bucket).await?;
-    let get = GetObject {
-        r: None,
-        bodies: WantedBodies::Newest,
-    };
-    let got = app.objects.get(&bucket, &key, get).await;
-    let got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let Some(version) = got.record.visible() else {
-        return Err(Problem::no_such_object(&key));
-    };
+    let bucket = app.backend.bucket(&bucket).await?;
+    let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
+    let (version, manifest) = (&found.version, found.manifest()?);
     let form = version.content.body;
-    let row = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
-    let manifest = row.and_then(|(_, row)| app.objects.manifest(form, row));
     let parts = manifest.map(|manifest| manifest.parts).unwrap_or_default();
-    let names = NodeNames::of(&*app.objects);
-    let ring = app.objects.preference_lists();
+    let names = NodeNames::of(&app.backend);
+    let ring = app.backend.preference_lists();
     let limit = query.limit.unwrap_or(CHUNKS_MAX).clamp(1, CHUNKS_MAX) as usize;
     let mut chunks = Vec::new();
     let mut number = 0;

@@ -16,8 +16,9 @@ use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
 use super::problem_responses::NoSuchMember;
 use super::{App, RestState};
 use crate::authentication::Caller;
-use crate::object_store::{ClusterView, MemberStatus, ObjectStore, Role};
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
+use crate::server::{ClusterView, MemberStatus};
 use crate::watch::NodeStats;
 use crate::watch::health_summary::{HealthLevel, HealthSummary};
 
@@ -197,18 +198,18 @@ struct Forgetting {
     responses((status = 200, description = "The cluster as seen by the node asked", body = Cluster))
 )]
 pub(super) async fn view(State(app): App) -> SortedJson<Cluster> {
-    let view = app.objects.cluster();
+    let view = app.backend.server.view();
     let sentence = app.watch.state().sentence(&view);
-    SortedJson(cluster_json(&*app.objects, &view, &sentence))
+    SortedJson(cluster_json(&app.backend, &view, &sentence))
 }
 
-fn cluster_json(objects: &dyn ObjectStore, view: &ClusterView, sentence: &HealthSummary) -> Cluster {
-    let names = NodeNames::of(objects);
+fn cluster_json(backend: &Backend, view: &ClusterView, sentence: &HealthSummary) -> Cluster {
+    let names = NodeNames::of(backend);
     let down = view.members.iter().filter(|member| !member.up);
     let down: Vec<_> = down.map(|member| member.id).collect();
     Cluster {
         status: Success::Success,
-        role: role_name(objects.role()),
+        role: backend.server.node().map_or("gateway", |_| "node"),
         sentence: sentence.text.clone(),
         level: sentence.level.name(),
         node: names.node(view.node),
@@ -235,12 +236,12 @@ fn cluster_json(objects: &dyn ObjectStore, view: &ClusterView, sentence: &Health
 
 /// The cluster as a [`View`], with sorted field names.
 pub(crate) fn view_json(
-    objects: &dyn ObjectStore,
+    backend: &Backend,
     view: &ClusterView,
     sentence: &HealthSummary,
     stats: BTreeMap<String, Value>,
 ) -> Value {
-    let cluster = cluster_json(objects, view, sentence);
+    let cluster = cluster_json(backend, view, sentence);
     serde_json::to_value(View { cluster, stats }).unwrap_or_default()
 }
 
@@ -328,14 +329,7 @@ pub(super) fn member_states() -> Object {
 }
 
 fn roles() -> Object {
-    one_of([Role::Node, Role::Gateway].map(role_name))
-}
-
-const fn role_name(role: Role) -> &'static str {
-    match role {
-        Role::Node => "node",
-        Role::Gateway => "gateway",
-    }
+    one_of(["node", "gateway"])
 }
 
 fn levels() -> Object {
@@ -421,14 +415,13 @@ pub(super) async fn end_maintenance(
 /// Sets or ends maintenance for a member, given by name or id.
 fn set_maintenance_of(app: &RestState, by: &Caller, member: &str, on: bool) -> ApiResult<SortedJson<MaintenanceState>> {
     by.require_key_manager()?;
-    Problem::require_node(app.objects.role(), "control over maintenance")?;
-    let view = app.objects.cluster();
+    let node = app.backend.require_node("control over maintenance")?;
+    let view = app.backend.server.view();
     let named = view
         .members
         .iter()
         .find(|known| known.name == member || known.id.to_string() == member);
-    let known = named.filter(|known| app.objects.set_maintenance(known.id, on));
-    let known = known.ok_or_else(|| {
+    let known = named.ok_or_else(|| {
         Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_member",
@@ -436,9 +429,10 @@ fn set_maintenance_of(app: &RestState, by: &Caller, member: &str, on: bool) -> A
             "GET /v1/cluster lists all members",
         )
     })?;
+    node.set_maintenance(known.id, on);
     Ok(SortedJson(MaintenanceState {
         status: Success::Success,
-        member: NodeNames::of(&*app.objects).node(known.id),
+        member: NodeNames::of(&app.backend).node(known.id),
         maintenance: on,
     }))
 }

@@ -23,8 +23,9 @@ use utoipa::ToSchema;
 use super::App;
 use super::cluster::{member_states, state_name, why_name};
 use super::json::{Node, NodeNames, time};
-use crate::object_store::{EventNotice, ObjectStore};
-use crate::problem::{ApiResult, Problem};
+use crate::operations::Backend;
+use crate::problem::ApiResult;
+use crate::server::EventNotice;
 
 /// Interval between keep-alive comments. Writing them reveals a client that has gone away.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -155,15 +156,15 @@ enum EventKind {
         example = "data: {\"at\":\"2026-01-02T03:04:05.678Z\",\"event\":\"down\",\"member\":{\"id\":\"6f1c2b7a9d3e4f50\",\"name\":\"node-2\"},\"node\":{\"id\":\"1a2b3c4d5e6f7081\",\"name\":\"node-1\"}}\n\n"))
 )]
 pub(super) async fn follow(State(app): App) -> ApiResult<Response> {
-    Problem::require_node(app.objects.role(), "events")?;
-    let objects = Arc::clone(&app.objects);
-    let notices = objects.events();
-    let formatter = Arc::new(EventFormatter::of(&*objects));
+    app.backend.require_node("events")?;
+    let backend = Arc::clone(&app.backend);
+    let notices = backend.server.events();
+    let formatter = Arc::new(EventFormatter::of(&backend));
     let lines = stream::unfold(notices, move |mut notices| {
-        let (objects, formatter) = (Arc::clone(&objects), Arc::clone(&formatter));
+        let (backend, formatter) = (Arc::clone(&backend), Arc::clone(&formatter));
         async move {
             let line = match tokio::time::timeout(KEEP_ALIVE_INTERVAL, notices.next()).await {
-                Ok(Some(notice)) => line(&formatter.event_json(&*objects, &notice)),
+                Ok(Some(notice)) => line(&formatter.event_json(&backend, &notice)),
                 Ok(None) => return None,
                 Err(_) => ": nothing happens\n\n".to_owned(),
             };
@@ -191,23 +192,23 @@ pub(crate) struct EventFormatter {
 }
 
 impl EventFormatter {
-    pub(crate) fn of(objects: &dyn ObjectStore) -> Self {
-        let names = NodeNames::of(objects);
-        let node = names.node(objects.cluster().node);
+    pub(crate) fn of(backend: &Backend) -> Self {
+        let names = NodeNames::of(backend);
+        let node = names.node(backend.server.view().node);
         Self { names, node }
     }
 
     /// Formats an [`Event`], with sorted field names.
-    pub(crate) fn event_json(&self, objects: &dyn ObjectStore, notice: &EventNotice) -> Value {
-        let event = shape(notice, objects, &self.names, &self.node);
+    pub(crate) fn event_json(&self, backend: &Backend, notice: &EventNotice) -> Value {
+        let event = shape(notice, backend, &self.names, &self.node);
         serde_json::to_value(event).unwrap_or_default()
     }
 }
 
-fn shape(notice: &EventNotice, objects: &dyn ObjectStore, names: &NodeNames, observer: &Node) -> Event {
+fn shape(notice: &EventNotice, backend: &Backend, names: &NodeNames, observer: &Node) -> Event {
     let (at, what) = match notice {
         EventNotice::Missed(count) => (None, EventKind::Missed { count: *count }),
-        EventNotice::Happened { at_ms, event } => (Some(time(*at_ms)), event_kind(event, objects, names)),
+        EventNotice::Happened { at_ms, event } => (Some(time(*at_ms)), event_kind(event, backend, names)),
     };
     Event {
         at,
@@ -216,10 +217,10 @@ fn shape(notice: &EventNotice, objects: &dyn ObjectStore, names: &NodeNames, obs
     }
 }
 
-fn event_kind(event: &ClusterEvent, objects: &dyn ObjectStore, names: &NodeNames) -> EventKind {
+fn event_kind(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> EventKind {
     let node = |id: &NodeId| names.node(*id);
     let about = |of: &ObjectKey| EventKey {
-        bucket: objects.bucket_name(of.bucket),
+        bucket: backend.bucket_name(of.bucket),
         key: of.key.clone(),
     };
     match event {

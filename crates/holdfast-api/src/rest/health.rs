@@ -13,9 +13,9 @@ use utoipa::ToSchema;
 use super::App;
 use super::cluster::{soundness_name, state_name};
 use super::json::{SortedJson, Success};
-use crate::object_store::{ClusterView, MemberStatus};
 use crate::problem::{ApiResult, Problem, ProblemJson};
 use crate::serve::metrics_page;
+use crate::server::{ClusterView, MemberStatus};
 
 /// The check passed
 #[derive(Serialize, ToSchema)]
@@ -46,7 +46,7 @@ pub(super) async fn live() -> SortedJson<Healthy> {
     )
 )]
 pub(super) async fn ready(State(app): App) -> ApiResult<SortedJson<Healthy>> {
-    app.objects.ready().map_err(|reason| {
+    app.backend.ready().map_err(|reason| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "not_ready",
@@ -63,12 +63,13 @@ pub(super) async fn ready(State(app): App) -> ApiResult<SortedJson<Healthy>> {
     responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
 )]
 pub(super) async fn metrics(State(app): App) -> Response {
-    let view = app.objects.cluster();
+    let view = app.backend.server.view();
     count_members(&view.members);
     metrics::gauge!("holdfast_clock_off_seconds").set(view.clock_off_ms.unwrap_or(0) as f64 / 1_000.0);
     count_forgetting(&view);
     count_checked(&view);
-    count_repair(&app.objects.repair_report());
+    let repair = app.backend.server.node().map(|node| node.repair_report());
+    count_repair(&repair.unwrap_or_default());
     count_soundness(view.soundness);
     count_load(&view);
     let mut response = metrics_page().into_response();

@@ -15,8 +15,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 
-pub(super) use crate::dots::{dot_text, parse_dot};
-use crate::object_store::ObjectStore;
+use crate::operations::Backend;
+
+pub(super) use crate::dots::dot_text;
+pub(crate) use holdfast_s3::time::iso_date as time;
 
 /// Serializes with sorted field names at every depth. People compare responses as text, so the
 /// order of fields in a Rust type must not matter.
@@ -54,8 +56,8 @@ pub(super) struct Node {
 pub(super) struct NodeNames(BTreeMap<NodeId, String>);
 
 impl NodeNames {
-    pub(super) fn of(objects: &dyn ObjectStore) -> Self {
-        let members = objects.cluster().members;
+    pub(super) fn of(backend: &Backend) -> Self {
+        let members = backend.server.view().members;
         Self(members.into_iter().map(|member| (member.id, member.name)).collect())
     }
 
@@ -93,17 +95,6 @@ pub(super) fn clock(context: &Context) -> Vec<ClockEntry> {
             tick: tick.to_string(),
         })
         .collect()
-}
-
-/// Formats a time as `2026-01-02T03:04:05.678Z`.
-pub(crate) fn time(unix_ms: u64) -> String {
-    let time = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_millis(unix_ms));
-    let time: s3s::dto::Timestamp = time.unwrap_or(std::time::UNIX_EPOCH).into();
-    let mut text = Vec::with_capacity(24);
-    match time.format(s3s::dto::TimestampFormat::DateTime, &mut text) {
-        Ok(()) => String::from_utf8(text).unwrap_or_default(),
-        Err(_) => String::new(),
-    }
 }
 
 /// One version of a key

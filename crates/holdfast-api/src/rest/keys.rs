@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use holdfast_core::bucket::{AccessKey, KeyState, key_id};
+use holdfast_node::random::random_u128;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
@@ -14,8 +15,8 @@ use super::buckets::document;
 use super::json::{SortedJson, Success, one_of, time};
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchKey, ReadFaults, WriteFaults};
 use crate::authentication::Caller;
+use crate::clock::now_ms;
 use crate::problem::{ApiResult, Problem};
-use crate::request_id::random_u128;
 
 /// Settings of a new access key
 #[derive(Deserialize, Default, ToSchema)]
@@ -85,8 +86,7 @@ type By = axum::Extension<Caller>;
 )]
 pub(super) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<Keys>> {
     caller.require_key_manager()?;
-    let keys = app.objects.access_keys().await;
-    let keys = keys.map_err(|fault| Problem::read_failed(&fault))?;
+    let keys = app.backend.client.access_keys().await?;
     Ok(SortedJson(Keys {
         status: Success::Success,
         keys: keys.iter().map(key_json).collect(),
@@ -117,8 +117,7 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
         created_ms: now_ms(),
         state: KeyState::Enabled,
     };
-    let put = app.objects.put_access_key(key.clone()).await;
-    put.map_err(|error| Problem::write_failed(&error))?;
+    app.backend.client.put_access_key(key.clone()).await?;
     let response = SortedJson(KeyCreated {
         status: Success::Success,
         key: key_json(&key),
@@ -178,8 +177,7 @@ async fn change(
             "use another access key for this client",
         ));
     }
-    let key = app.objects.access_key(&id).await;
-    let key = key.map_err(|fault| Problem::read_failed(&fault))?;
+    let key = app.backend.client.access_key(&id).await?;
     let Some(mut key) = key.filter(|key| key.state != KeyState::Deleted) else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
@@ -189,8 +187,7 @@ async fn change(
         ));
     };
     key.state = state;
-    let put = app.objects.put_access_key(key.clone()).await;
-    put.map_err(|error| Problem::write_failed(&error))?;
+    app.backend.client.put_access_key(key.clone()).await?;
     Ok(SortedJson(KeyChanged {
         status: Success::Success,
         key: key_json(&key),
@@ -222,11 +219,6 @@ fn key_json(key: &AccessKey) -> Key {
 /// 160 random bits as 40 hex digits.
 fn new_secret() -> String {
     format!("{:032x}{:08x}", random_u128(), random_u128() >> 96)
-}
-
-fn now_ms() -> u64 {
-    let elapsed = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    u64::try_from(elapsed.unwrap_or_default().as_millis()).unwrap_or(0)
 }
 
 #[cfg(test)]

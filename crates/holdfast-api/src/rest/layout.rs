@@ -12,6 +12,7 @@ use super::json::{SortedJson, Success};
 use super::object::ascii;
 use super::problem_responses::NotThisNode;
 use crate::problem::{ApiResult, Problem};
+use crate::server::PreferenceLists;
 
 /// The layout of the cluster
 #[derive(Serialize, ToSchema)]
@@ -54,11 +55,8 @@ struct LayoutMember {
     )
 )]
 pub(super) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
-    Problem::require_node(app.objects.role(), "layout")?;
-    let Some(ring) = app.objects.preference_lists() else {
-        return Err(Problem::not_implemented("a layout on this node"));
-    };
-    let view = app.objects.cluster();
+    let ring = PreferenceLists::of(app.backend.require_node("layout")?.layout());
+    let view = app.backend.server.view();
     let tag = ascii(&format!("\"{}-{}\"", view.cluster, ring.epoch));
     let cached: [(HeaderName, HeaderValue); 2] = [
         (ETAG, tag.clone()),

@@ -1,7 +1,8 @@
 //! Lists the objects of a bucket in pages.
 
 use axum::extract::{Path, State};
-use holdfast_core::request::PageEntry;
+use holdfast_core::request::{List, PageEntry};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -10,9 +11,7 @@ use super::buckets::InBucket;
 use super::json::{ClockEntry, SortedJson, Success, clock, dot_text, time};
 use super::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
 use super::query::Query;
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::object_store::ListObjects;
-use crate::problem::{ApiResult, Problem};
+use crate::problem::ApiResult;
 
 /// Options of a listing.
 #[derive(Deserialize, IntoParams)]
@@ -82,15 +81,15 @@ pub(super) async fn list(
     Path(InBucket { bucket }): Path<InBucket>,
     Query(options): Query<ListOptions>,
 ) -> ApiResult<SortedJson<ObjectPage>> {
-    let bucket = app.bucket(&bucket).await?;
-    let page = ListObjects {
+    let bucket = app.backend.bucket(&bucket).await?;
+    let page = List {
+        settings: bucket.settings,
         prefix: options.prefix,
         delimiter: options.delimiter,
         after: options.after,
         count_max: options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX),
     };
-    let page = app.objects.list(&bucket, page).await;
-    let page = page.map_err(|fault| Problem::read_failed(&fault))?;
+    let page = app.backend.list(page).await?;
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());
     for entry in page.entries {
         match entry {

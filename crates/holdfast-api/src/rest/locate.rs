@@ -84,9 +84,8 @@ async fn found(app: &RestState, bucket: &str, key: Option<&str>) -> ApiResult<So
 /// Computes a key's location.
 pub(super) async fn located(app: &RestState, bucket: &str, key: Option<&str>) -> ApiResult<(Position, KeyLocation)> {
     let key = key.ok_or_else(|| Problem::bad_request("key is missing", "use ?key="))?;
-    let bucket = app.bucket(bucket).await?;
-    let location = app.objects.locate(&bucket, key).await;
-    let location = location.map_err(|fault| Problem::read_failed(&fault))?;
+    let bucket = app.backend.bucket(bucket).await?;
+    let location = app.backend.server.locate(&bucket, key).await?;
     let json = KeyLocation {
         status: Success::Success,
         bucket: bucket.name.clone(),
@@ -94,7 +93,7 @@ pub(super) async fn located(app: &RestState, bucket: &str, key: Option<&str>) ->
         position: location.position.to_string(),
         partition: location.partition.0,
         homes: location.homes,
-        preference_list: NodeNames::of(&*app.objects).nodes(&location.preference_list),
+        preference_list: NodeNames::of(&app.backend).nodes(&location.preference_list),
     };
     Ok((location.position, json))
 }

@@ -10,12 +10,11 @@ use utoipa::ToSchema;
 use super::App;
 use super::json::SortedJson;
 use super::object::{ReadOptions, with_context};
-use super::object_json::{KeyInfo, ObjectRef};
+use super::object_json::{KeyInfo, key_info};
 use super::problem_responses::{BadRequest, ReadFaults};
 use super::query::Query;
 use super::upload::Target;
-use crate::object_store::GetObject;
-use crate::problem::{ApiResult, Problem, ProblemJson};
+use crate::problem::{ApiResult, ProblemJson};
 
 /// Body of a 404. Unknown key: its causal context. Unknown bucket: an error
 #[derive(Serialize, ToSchema)]
@@ -48,24 +47,15 @@ pub(super) async fn read(
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult {
-    let bucket = app.bucket(&bucket).await?;
-    let get = GetObject {
-        r: options.r,
-        bodies: WantedBodies::None,
-    };
-    let got = app.objects.get(&bucket, &key, get).await;
-    let got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &key,
-    };
-    let token = place.token(got.record.context());
+    let bucket = app.backend.bucket(&bucket).await?;
+    let object = app.backend.object(&bucket, &key);
+    let got = object.record(options.r, WantedBodies::None).await?;
+    let token = object.token(got.record.context());
     let status = if got.record.versions().is_empty() {
         StatusCode::NOT_FOUND
     } else {
         StatusCode::OK
     };
-    let response = (status, SortedJson(place.found(&got, &token))).into_response();
+    let response = (status, SortedJson(key_info(object, &got, &token))).into_response();
     Ok(with_context(response, &token))
 }

@@ -49,7 +49,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::console::{self, sign_in};
-use crate::object_store::{BucketRef, ObjectStore};
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
@@ -86,34 +86,22 @@ type App = axum::extract::State<Arc<RestState>>;
 
 /// State shared by all handlers.
 pub(crate) struct RestState {
-    objects: Arc<dyn ObjectStore>,
+    backend: Arc<Backend>,
     root_key_id: Option<String>,
     region: String,
-    body_idle_timeout: Duration,
     watch: ClusterWatch,
-}
-
-impl RestState {
-    async fn bucket(&self, name: &str) -> ApiResult<BucketRef> {
-        match self.objects.bucket(name).await {
-            Ok(Some(bucket)) => Ok(bucket),
-            Ok(None) => Err(Problem::no_such_bucket(name)),
-            Err(fault) => Err(Problem::read_failed(&fault)),
-        }
-    }
 }
 
 impl RestApp {
     /// Creates the service. Call it within a tokio runtime.
     #[must_use]
-    pub fn new(config: &ApiConfig, objects: Arc<dyn ObjectStore>) -> Self {
-        let authenticator = Arc::new(RestAuthenticator::new(config, Arc::clone(&objects)));
+    pub fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+        let authenticator = Arc::new(RestAuthenticator::new(config, Arc::clone(&backend)));
         let shared = Arc::new(RestState {
-            objects: Arc::clone(&objects),
+            backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
-            body_idle_timeout: config.limits.body_idle_timeout,
-            watch: ClusterWatch::begin(Arc::clone(&objects), Arc::clone(&authenticator.sessions)),
+            watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions)),
         });
         Self {
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
@@ -204,7 +192,7 @@ impl RestApp {
             return Ok(Request::from_parts(head, Body::new(body)));
         }
         if head.uri.path().starts_with(transfers::PATH) {
-            let grant = transfers::grant_of(self.authenticator.objects(), &head)?;
+            let grant = transfers::grant_of(self.authenticator.backend(), &head)?;
             log_entry
                 .note()
                 .identify(operation(&head), Some(grant.principal.clone()));

@@ -10,28 +10,27 @@ use std::ops::Range;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use holdfast_core::bucket::Conflict;
-use holdfast_core::ids::Dot;
-use holdfast_core::record::Version;
-use holdfast_core::request::{GetOutcome, PutValue, WantedBodies};
+use holdfast_core::request::PutOutcome;
+use holdfast_s3::checksum::Checksum;
+use holdfast_s3::preconditions::{PreconditionResult, Preconditions, range_applies};
+use holdfast_s3::range::ByteRange;
+use holdfast_s3::time::http_date;
+use holdfast_s3::{headers, object_headers};
 use http::StatusCode;
-use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::header::{self, HeaderMap, HeaderValue};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::json::{SortedJson, dot_text, parse_dot};
-use super::object_json::{KeyInfo, ObjectRef, WriteResult};
+use super::json::{SortedJson, dot_text};
+use super::object_json::{KeyInfo, WriteResult, key_info, write_result};
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NoSuchObject, ReadFaults, WriteFaults};
 use super::query::Query;
-use super::upload::{Target, WriteOptions, context_of, request_of};
+use super::upload::{Target, WriteQuery};
 use super::{App, CONTEXT, DOT, SIBLINGS};
 use crate::authentication::Caller;
-use crate::object_headers;
-use crate::object_store::{GetObject, PutObject};
-use crate::preconditions::{EtagMatch, PreconditionResult, Preconditions, range_applies};
+use crate::object_validation::sibling_of;
+use crate::operations::{ChosenVersion, FoundObject, ObjectRef, OperationError};
 use crate::problem::{ApiResult, Problem, ProblemJson};
-use crate::response_body::ResponseBody;
 
 /// Query parameters of a read.
 #[derive(Deserialize, Default, IntoParams)]
@@ -79,19 +78,6 @@ pub(super) struct Siblings {
     error: &'static str,
     message: &'static str,
     what_to_do: &'static str,
-}
-
-impl ReadOptions {
-    fn wanted_dot(&self) -> Result<Option<Dot>, Problem> {
-        let Some(text) = &self.sibling else { return Ok(None) };
-        match parse_dot(text) {
-            Some(dot) => Ok(Some(dot)),
-            None => Err(Problem::bad_request(
-                "sibling is not a dot",
-                "use one of the dots that a 300 response lists",
-            )),
-        }
-    }
 }
 
 /// Read an object
@@ -159,81 +145,54 @@ async fn look(
     headers: HeaderMap,
     with_body: bool,
 ) -> ApiResult {
-    let bucket = app.bucket(&bucket).await?;
-    let wanted_dot = options.wanted_dot()?;
+    let bucket = app.backend.bucket(&bucket).await?;
+    let object = app.backend.object(&bucket, &key);
+    let sibling = sibling_of(options.sibling.as_deref())?;
     let with_body = with_body && options.meta.is_none();
-    let bodies = match (with_body, wanted_dot) {
-        (false, _) => WantedBodies::None,
-        (true, None) => WantedBodies::Newest,
-        (true, Some(_)) => WantedBodies::All,
+    let (got, chosen) = object.get_sibling(sibling, options.r, with_body).await?;
+    let token = object.token(got.record.context());
+    let response = match chosen {
+        _ if options.meta.is_some() => SortedJson(key_info(object, &got, &token)).into_response(),
+        ChosenVersion::Found(found) => respond(object, &found, &headers, with_body).await?,
+        ChosenVersion::Siblings => {
+            let count = [(SIBLINGS, got.record.sibling_count())];
+            let choices = SortedJson(choices(key_info(object, &got, &token)));
+            (StatusCode::MULTIPLE_CHOICES, count, choices).into_response()
+        }
+        // A put with the context of a deleted key is not concurrent with the deletion.
+        ChosenVersion::Missing => Problem::no_such_object(&key).into_response(),
     };
-    let get = GetObject { r: options.r, bodies };
-    let got = app.objects.get(&bucket, &key, get).await;
-    let mut got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &key,
-    };
-    let token = place.token(got.record.context());
-    if options.meta.is_some() {
-        return Ok(with_context(SortedJson(place.found(&got, &token)), &token));
-    }
-    let siblings = got.record.sibling_count();
-    if wanted_dot.is_none() && bucket.conflict == Conflict::Siblings && siblings > 1 {
-        let mut response = with_context(SortedJson(choices(&place, &got, &token)), &token);
-        *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
-        response.headers_mut().insert(SIBLINGS, HeaderValue::from(siblings));
-        return Ok(response);
-    }
-    let chosen = match wanted_dot {
-        None => got.record.visible(),
-        Some(dot) => got.record.find(dot).filter(|version| !version.content.is_deletion()),
-    };
-    let Some(chosen) = chosen.cloned() else {
-        // The context of a deleted key is useful: a put with it is not concurrent with the
-        // deletion.
-        return Ok(with_context(Problem::no_such_object(&key), &token));
-    };
-    let row = take_row(&mut got, chosen.dot);
-    let mut response_headers = headers_of(&chosen, &token, siblings);
-    match conditions(&headers).evaluate(&chosen.content.etag, chosen.dot.tick.millis()) {
+    Ok(with_context(response, &token))
+}
+
+async fn respond(object: ObjectRef<'_>, found: &FoundObject, request: &HeaderMap, with_body: bool) -> ApiResult {
+    let content = &found.version.content;
+    let mut response = headers_of(found);
+    match Preconditions::from_headers(request).evaluate(&content.etag, found.modified_ms()) {
         PreconditionResult::Proceed => {}
-        PreconditionResult::NotModified => return Ok((StatusCode::NOT_MODIFIED, response_headers).into_response()),
-        PreconditionResult::Failed => return Err(precondition_failed()),
+        PreconditionResult::NotModified => return Ok((StatusCode::NOT_MODIFIED, response).into_response()),
+        PreconditionResult::Failed => return Err(OperationError::PreconditionFailed.into()),
     }
-    let (status, range) = cut(&headers, &mut response_headers, chosen.content.size)?;
+    let if_range = headers::value(request, header::IF_RANGE);
+    let applies = range_applies(if_range.as_deref(), &content.etag, found.modified_ms());
+    let range = headers::value(request, header::RANGE).filter(|_| applies);
+    let (status, range) = cut(range.as_deref(), &mut response, content.size)?;
     if !with_body {
-        return Ok((status, response_headers).into_response());
+        return Ok((status, response).into_response());
     }
-    let length = range.end - range.start;
-    let body = app.objects.read_body(&bucket, chosen.content.body, row, range);
-    let body = ResponseBody::begin(body, length).await;
-    let body = body.map_err(|fault| Problem::read_failed(&fault))?;
-    Ok((status, response_headers, Body::new(body)).into_response())
+    Ok((status, response, Body::new(object.read(found, range).await?)).into_response())
 }
 
-fn precondition_failed() -> Problem {
-    Problem::new(
-        StatusCode::PRECONDITION_FAILED,
-        "precondition_failed",
-        "a precondition failed: the object has another ETag or date",
-        "read the object again",
-    )
-}
-
-/// The bytes to return, and the response's status and headers.
+/// The bytes to return, and the response's status and headers. Anything but a single range of bytes
+/// is ignored, as RFC 9110 allows.
 pub(super) fn cut(
-    headers: &HeaderMap,
+    range: Option<&str>,
     response_headers: &mut HeaderMap,
     size: u64,
-) -> Result<(StatusCode, Range<u64>), Problem> {
-    let requested = if range_applies(headers.get(header::IF_RANGE), response_headers) {
-        range(headers, size)?
-    } else {
-        None
-    };
-    let (status, range) = match requested {
+) -> ApiResult<(StatusCode, Range<u64>)> {
+    let within = |range: ByteRange| range.within(size).ok_or_else(|| Problem::range_not_satisfiable(size));
+    let requested = range.and_then(ByteRange::parse).map(within).transpose()?;
+    let (status, range) = match requested.filter(|range| !range.is_empty()) {
         None => (StatusCode::OK, 0..size),
         Some(range) => {
             let content_range = format!("bytes {}-{}/{size}", range.start, range.end - 1);
@@ -245,32 +204,24 @@ pub(super) fn cut(
     Ok((status, range))
 }
 
-fn take_row(got: &mut GetOutcome, dot: Dot) -> Bytes {
-    let at = got.bodies.iter().position(|(of, _)| *of == dot);
-    at.map(|at| got.bodies.swap_remove(at).1).unwrap_or_default()
-}
-
-fn headers_of(chosen: &Version, token: &str, siblings: usize) -> HeaderMap {
+fn headers_of(found: &FoundObject) -> HeaderMap {
+    let chosen = &found.version;
     let mut headers = HeaderMap::with_capacity(16);
-    object_headers::write_response(&chosen.content, &mut headers);
+    object_headers::write_response(&chosen.content.headers, &mut headers);
     headers.insert(header::ETAG, ascii(&format!("\"{}\"", chosen.content.etag)));
-    headers.insert(
-        header::LAST_MODIFIED,
-        ascii(&crate::s3::http_date(chosen.dot.tick.millis())),
-    );
+    headers.insert(header::LAST_MODIFIED, ascii(&http_date(found.modified_ms())));
     headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    headers.insert(CONTEXT, ascii(token));
-    headers.insert(SIBLINGS, HeaderValue::from(siblings));
+    headers.insert(SIBLINGS, HeaderValue::from(found.siblings));
     headers.insert(DOT, ascii(&dot_text(chosen.dot)));
-    for (algorithm, value) in object_headers::checksums(&chosen.content) {
-        headers.insert(HeaderName::from_static(algorithm.header()), ascii(value));
+    if let Some(Checksum { algorithm, value }) = Checksum::stored(&chosen.content.headers) {
+        headers.insert(algorithm.header(), ascii(&value));
     }
     headers
 }
 
-fn choices(place: &ObjectRef<'_>, got: &GetOutcome, token: &str) -> Siblings {
+fn choices(known: KeyInfo) -> Siblings {
     Siblings {
-        known: place.found(got, token),
+        known,
         error: "siblings",
         message: "the key has concurrent versions; read each with ?sibling=<dot>",
         what_to_do: "then write the resolved value with the header Holdfast-Context",
@@ -291,7 +242,7 @@ pub(super) fn with_context(response: impl IntoResponse, token: &str) -> Response
 #[utoipa::path(
     delete, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "delete_object", tag = "objects",
     params(
-        Target, WriteOptions,
+        Target, WriteQuery,
         ("Holdfast-Context" = Option<String>, Header, nullable = false, description = "Causal context of the versions to delete. Default: all that the cluster finds"),
         ("Holdfast-Request-Id" = Option<String>, Header, nullable = false, description = "Identifies the deletion. Send the same id when you retry"),
     ),
@@ -305,59 +256,20 @@ pub(super) async fn delete(
     State(app): App,
     axum::Extension(caller): axum::Extension<Caller>,
     Target { bucket, key }: Target,
-    Query(options): Query<WriteOptions>,
+    Query(options): Query<WriteQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
     super::upload::refuse_conditions(&headers)?;
-    let bucket = app.bucket(&bucket).await?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &key,
-    };
-    let put = PutObject {
-        request: request_of(&headers, &caller, "delete", &bucket, &key),
-        context: context_of(&place, &headers)?,
-        value: PutValue::Deletion,
-        w: options.w,
-        wait_all: options.waits_for_all()?,
-    };
-    let outcome = app.objects.put(&bucket, &key, put).await;
-    let outcome = outcome.map_err(|error| Problem::write_failed(&error))?;
-    let token = place.token(&outcome.context);
-    Ok(with_context(SortedJson(place.outcome(&outcome, &token)), &token))
+    let bucket = app.backend.bucket(&bucket).await?;
+    let object = app.backend.object(&bucket, &key);
+    let options = options.of(object, &caller, "delete", &headers)?;
+    Ok(written(StatusCode::OK, object, &object.delete(options).await?))
 }
 
-fn conditions(headers: &HeaderMap) -> Preconditions {
-    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    let date = |name: HeaderName| {
-        let time = httpdate::parse_http_date(text(name)?).ok()?;
-        let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
-        i64::try_from(since.as_secs()).ok()
-    };
-    Preconditions {
-        if_match: text(header::IF_MATCH).map(EtagMatch::parse),
-        if_none_match: text(header::IF_NONE_MATCH).map(EtagMatch::parse),
-        if_modified_since_s: date(header::IF_MODIFIED_SINCE),
-        if_unmodified_since_s: date(header::IF_UNMODIFIED_SINCE),
-    }
-}
-
-/// The requested range. Anything but a single range of bytes is ignored, as RFC 9110 allows.
-fn range(headers: &HeaderMap, size: u64) -> Result<Option<Range<u64>>, Problem> {
-    let text = headers.get(header::RANGE).and_then(|value| value.to_str().ok());
-    let Some(requested) = text.and_then(|text| s3s::dto::Range::parse(text).ok()) else {
-        return Ok(None);
-    };
-    match requested.check(size) {
-        Ok(range) if !range.is_empty() => Ok(Some(range)),
-        _ => Err(Problem::new(
-            StatusCode::RANGE_NOT_SATISFIABLE,
-            "range_not_satisfiable",
-            format!("the object has {size} bytes"),
-            "request a range within the object",
-        )),
-    }
+/// The response to a write.
+pub(super) fn written(status: StatusCode, object: ObjectRef<'_>, outcome: &PutOutcome) -> Response {
+    let token = object.token(&outcome.context);
+    with_context((status, SortedJson(write_result(object, outcome, &token))), &token)
 }
 
 /// A header value from text that this crate produced.

@@ -1,6 +1,5 @@
 //! JSON for reads and writes of one key: replicas, clocks, hints and versions (rule Q1).
 
-use holdfast_core::bucket::Bucket;
 use holdfast_core::context::Context;
 use holdfast_core::ids::NodeId;
 use holdfast_core::request::{GetOutcome, PutOutcome};
@@ -8,14 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::json::{ClockEntry, Node, NodeNames, Success, Version, clock, dot_text, time, version};
-use crate::object_store::ObjectStore;
-
-/// The object that a request is about.
-pub(super) struct ObjectRef<'a> {
-    pub(super) objects: &'a dyn ObjectStore,
-    pub(super) bucket: &'a Bucket,
-    pub(super) key: &'a str,
-}
+use crate::operations::ObjectRef;
 
 /// The version vector that a replica has for a key
 #[derive(Serialize, ToSchema)]
@@ -103,55 +95,49 @@ pub(super) struct KeyInfo {
     clocks: Vec<Clock>,
 }
 
-impl ObjectRef<'_> {
-    pub(super) fn token(&self, context: &Context) -> String {
-        self.objects.seal_context(self.bucket, self.key, context)
+/// Converts the result of a write.
+pub(super) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &str) -> WriteResult {
+    let names = NodeNames::of(object.backend);
+    let hinted = outcome.hinted.iter().map(|(home, stand_in)| Hinted {
+        home: names.node(*home),
+        at: names.node(*stand_in),
+    });
+    WriteResult {
+        status: Success::Success,
+        bucket: object.bucket.name.clone(),
+        key: object.key.to_owned(),
+        dot: dot_text(outcome.dot),
+        etag: outcome.etag.clone(),
+        modified: time(outcome.dot.tick.millis()),
+        siblings: outcome.siblings,
+        context: token.to_owned(),
+        node: names.node(outcome.coordinator),
+        preference_list: names.nodes(&outcome.preference_list),
+        replicas_written: names.nodes(&outcome.written),
+        pending: names.nodes(&outcome.pending),
+        down: names.nodes(&outcome.down),
+        hinted: hinted.collect(),
+        clocks: clocks(&names, &outcome.clocks),
     }
+}
 
-    /// Converts the result of a write.
-    pub(super) fn outcome(&self, outcome: &PutOutcome, token: &str) -> WriteResult {
-        let names = NodeNames::of(self.objects);
-        let hinted = outcome.hinted.iter().map(|(home, stand_in)| Hinted {
-            home: names.node(*home),
-            at: names.node(*stand_in),
-        });
-        WriteResult {
-            status: Success::Success,
-            bucket: self.bucket.name.clone(),
-            key: self.key.to_owned(),
-            dot: dot_text(outcome.dot),
-            etag: outcome.etag.clone(),
-            modified: time(outcome.dot.tick.millis()),
-            siblings: outcome.siblings,
-            context: token.to_owned(),
-            node: names.node(outcome.coordinator),
-            preference_list: names.nodes(&outcome.preference_list),
-            replicas_written: names.nodes(&outcome.written),
-            pending: names.nodes(&outcome.pending),
-            down: names.nodes(&outcome.down),
-            hinted: hinted.collect(),
-            clocks: clocks(&names, &outcome.clocks),
-        }
-    }
-
-    /// Converts the result of a read, without the bodies.
-    pub(super) fn found(&self, got: &GetOutcome, token: &str) -> KeyInfo {
-        let names = NodeNames::of(self.objects);
-        KeyInfo {
-            status: Success::Success,
-            bucket: self.bucket.name.clone(),
-            key: self.key.to_owned(),
-            exists: got.record.visible().is_some(),
-            siblings: got.record.sibling_count(),
-            versions: got.record.versions().iter().rev().map(version).collect(),
-            context: token.to_owned(),
-            node: names.node(got.coordinator),
-            preference_list: names.nodes(&got.preference_list),
-            down: names.nodes(&got.down),
-            stand_ins: names.nodes(&got.stand_ins),
-            holders_unheard: names.nodes(&got.holders_unheard),
-            clocks: clocks(&names, &got.clocks),
-        }
+/// Converts the result of a read, without the bodies.
+pub(super) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> KeyInfo {
+    let names = NodeNames::of(object.backend);
+    KeyInfo {
+        status: Success::Success,
+        bucket: object.bucket.name.clone(),
+        key: object.key.to_owned(),
+        exists: got.record.visible().is_some(),
+        siblings: got.record.sibling_count(),
+        versions: got.record.versions().iter().rev().map(version).collect(),
+        context: token.to_owned(),
+        node: names.node(got.coordinator),
+        preference_list: names.nodes(&got.preference_list),
+        down: names.nodes(&got.down),
+        stand_ins: names.nodes(&got.stand_ins),
+        holders_unheard: names.nodes(&got.holders_unheard),
+        clocks: clocks(&names, &got.clocks),
     }
 }
 

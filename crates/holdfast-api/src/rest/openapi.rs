@@ -152,9 +152,9 @@ mod tests {
 
     use super::{PATH, whole};
     use crate::console::Sessions;
-    use crate::memory::MemoryObjectStore;
-    use crate::object_store::ObjectStore;
+    use crate::operations::Backend;
     use crate::rest::{RestState, router, transfers};
+    use crate::server::MemoryNode;
     use crate::watch::ClusterWatch;
 
     /// Paths that are not documented: an alias, and axum's own fallback.
@@ -168,14 +168,13 @@ mod tests {
     }
 
     fn serving() -> axum::Router {
-        let objects: Arc<dyn ObjectStore> = Arc::new(MemoryObjectStore::default());
+        let backend = Arc::new(Backend::new(MemoryNode::start("key", "secret"), Duration::from_secs(1)));
         let sessions = Arc::new(Sessions::new(None));
         router(Arc::new(RestState {
-            objects: Arc::clone(&objects),
+            backend: Arc::clone(&backend),
             root_key_id: None,
             region: "here-1".to_owned(),
-            body_idle_timeout: Duration::from_secs(1),
-            watch: ClusterWatch::begin(objects, sessions),
+            watch: ClusterWatch::begin(backend, sessions),
         }))
     }
 

@@ -15,7 +15,7 @@ use utoipa::openapi::schema::Object;
 use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
 use super::{App, RestState};
 use crate::authentication::Caller;
-use crate::problem::{ApiResult, Problem};
+use crate::problem::ApiResult;
 
 type By = axum::Extension<Caller>;
 
@@ -127,10 +127,10 @@ struct UnhealedKey {
 )]
 pub(super) async fn begin(State(app): App, by: By) -> ApiResult<(StatusCode, SortedJson<RepairBegun>)> {
     by.require_operator()?;
-    Problem::require_node(app.objects.role(), "data to repair")?;
-    let before = app.objects.repair_report();
-    app.objects.repair();
-    let now = app.objects.repair_report();
+    let node = app.backend.require_node("data to repair")?;
+    let before = node.repair_report();
+    node.start_repair();
+    let now = node.repair_report();
     let begun = RepairBegun {
         status: status_of(&app, &now),
         joined: before.is_running && before.number == now.number,
@@ -147,15 +147,15 @@ pub(super) async fn begin(State(app): App, by: By) -> ApiResult<(StatusCode, Sor
 )]
 pub(super) async fn report(State(app): App, by: By) -> ApiResult<SortedJson<RepairStatus>> {
     by.require_operator()?;
-    Problem::require_node(app.objects.role(), "data to repair")?;
-    Ok(SortedJson(status_of(&app, &app.objects.repair_report())))
+    let node = app.backend.require_node("data to repair")?;
+    Ok(SortedJson(status_of(&app, &node.repair_report())))
 }
 
 fn status_of(app: &RestState, report: &RepairReport) -> RepairStatus {
-    let names = NodeNames::of(&*app.objects);
+    let names = NodeNames::of(&app.backend);
     RepairStatus {
         status: Success::Success,
-        node: names.node(app.objects.cluster().node),
+        node: names.node(app.backend.server.view().node),
         repair: (report.number != 0).then(|| shape(app, &names, report)),
     }
 }
@@ -167,7 +167,7 @@ fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
         parts: portion(member.parts),
     };
     let unhealed = |of: &ObjectKey| UnhealedKey {
-        bucket: app.objects.bucket_name(of.bucket),
+        bucket: app.backend.bucket_name(of.bucket),
         key: of.key.clone(),
     };
     let left_out: Vec<_> = report.left_out().collect();

@@ -71,13 +71,12 @@ pub(super) async fn share(
             "use for example expires_s=3600",
         ));
     }
-    let bucket = app.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&bucket).await?;
     let signer = match (&app.root_key_id, caller.principal.as_str()) {
         (Some(root), "admin") => root.clone(),
         (_, principal) => principal.to_owned(),
     };
-    let key_found = app.objects.access_key(&signer).await;
-    let key_found = key_found.map_err(|fault| Problem::read_failed(&fault))?;
+    let key_found = app.backend.client.access_key(&signer).await?;
     let Some(signer) = key_found.filter(|key| key.state == KeyState::Enabled) else {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -86,7 +85,7 @@ pub(super) async fn share(
             "authenticate with an access key",
         ));
     };
-    let view = app.objects.cluster();
+    let view = app.backend.server.view();
     let endpoint = view.members.iter().find(|member| member.id == view.node);
     let endpoint = endpoint.map(|member| member.s3.as_str()).unwrap_or_default();
     let now = std::time::SystemTime::now();

@@ -50,22 +50,22 @@ struct PeerLink {
     responses((status = 200, description = "The statistics", body = Stats))
 )]
 pub(super) async fn read(State(app): App) -> SortedJson<Stats> {
-    let view = app.objects.cluster();
-    let names = NodeNames::of(&*app.objects);
+    let view = app.backend.server.view();
+    let names = NodeNames::of(&app.backend);
     let since_start = request_stats();
     let uptime = app.watch.state().uptime();
     let window = StatsWindow {
         request_stats: &since_start,
         over: uptime,
     };
-    let links = app.objects.peer_connections();
+    let links = app.backend.server.node().map(|node| node.peers()).unwrap_or_default();
     let links = links.iter().map(|link| PeerLink {
-        member: names.node(link.member),
+        member: names.node(link.id),
         up: link.up,
         round_trip_us: link.round_trip_us,
         sent_bytes: link.sent_bytes,
         received_bytes: link.received_bytes,
-        dropped: link.dropped,
+        dropped: link.dropped_full + link.dropped_down,
     });
     SortedJson(Stats {
         status: Success::Success,

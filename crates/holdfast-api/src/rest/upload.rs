@@ -1,14 +1,12 @@
 //! Writes an object from a raw body or a multipart form.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
-use axum::extract::multipart::Field;
 use axum::extract::{FromRequest, FromRequestParts, Multipart, Path, State};
+use bytes::Bytes;
+use futures_core::Stream;
 use futures_util::TryStreamExt;
-use holdfast_core::context::Context;
-use holdfast_core::ids::RequestId;
-use holdfast_core::request::PutValue;
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::{headers, object_headers};
 use http::header::{self, HeaderMap};
 use http::request::Parts;
 use http::{HeaderValue, Request, StatusCode};
@@ -18,21 +16,16 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, Schema, SchemaFormat, 
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 
 use super::buckets::InBucket;
-use super::json::SortedJson;
-use super::object::with_context;
-use super::object_json::{ObjectRef, WriteResult};
+use super::object::written;
+use super::object_json::WriteResult;
 use super::problem_responses::{AnyConflict, BodyFaults, NoSuchBucket, WriteFaults};
 use super::query::Query;
-use super::{App, CONTEXT, REQUEST_ID, RestState};
+use super::{App, CONTEXT, REQUEST_ID};
 use crate::authentication::Caller;
-use crate::checksum::Algorithm;
-use crate::ingest::{self, IngestOptions, ReceivedBody};
-use crate::limits::BODY_BYTES_MAX;
-use crate::object_headers;
-use crate::object_store::{BodyPurpose, BucketRef, PutObject};
-use crate::object_validation::{declared_checksum, validate_key, verify_digests};
+use crate::ingest::IncomingBody;
+use crate::object_validation::{context_of, declared_digests, validate_key};
+use crate::operations::{Backend, ObjectRef, WriteOptions};
 use crate::problem::{ApiResult, Problem};
-use crate::request_id;
 
 /// Bucket and key from the path.
 #[derive(IntoParams)]
@@ -70,7 +63,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Target {
 /// Query parameters of a write.
 #[derive(Deserialize, Default, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(super) struct WriteOptions {
+pub(super) struct WriteQuery {
     /// Number of replicas that must sync the write, instead of the bucket's `w`
     #[param(maximum = 255)]
     pub(super) w: Option<u8>,
@@ -122,13 +115,25 @@ impl PartialSchema for Form {
 
 impl ToSchema for Form {}
 
-impl WriteOptions {
-    pub(super) fn waits_for_all(&self) -> Result<bool, Problem> {
-        match self.wait.as_deref() {
-            None => Ok(false),
-            Some("all") => Ok(true),
-            Some(_) => Err(Problem::bad_request("wait must be `all`", "omit it or use wait=all")),
+impl WriteQuery {
+    /// The options of a write, from this query and the request's headers.
+    pub(super) fn of(
+        &self,
+        object: ObjectRef<'_>,
+        caller: &Caller,
+        operation: &str,
+        request: &HeaderMap,
+    ) -> ApiResult<WriteOptions> {
+        if self.wait.as_ref().is_some_and(|wait| wait != "all") {
+            return Err(Problem::bad_request("wait must be `all`", "omit it or use wait=all"));
         }
+        let id = request.get(REQUEST_ID).map(HeaderValue::as_bytes);
+        Ok(WriteOptions {
+            context: context_of(object, headers::value(request, CONTEXT).as_deref())?,
+            w: self.w,
+            wait_all: self.wait.is_some(),
+            ..object.write_options(&caller.principal, operation, id)
+        })
     }
 }
 
@@ -138,7 +143,7 @@ impl WriteOptions {
 /// only the versions that it covers are replaced. Others remain as siblings.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "put_object", tag = "objects",
-    params(Target, WriteOptions, WriteHeaders),
+    params(Target, WriteQuery, WriteHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
@@ -150,21 +155,20 @@ pub(super) async fn put(
     State(app): App,
     axum::Extension(caller): axum::Extension<Caller>,
     Target { bucket, key }: Target,
-    Query(options): Query<WriteOptions>,
+    Query(options): Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
-    let bucket = app.bucket(&bucket).await?;
-    let write = Write {
-        app: &app,
-        bucket: &bucket,
-        caller: &caller,
-        options: &options,
-    };
+    let bucket = app.backend.bucket(&bucket).await?;
+    refuse_conditions(request.headers())?;
     if is_form(request.headers()) {
-        return write.form(request, Some(key)).await;
+        return put_form(&app.backend, &bucket, Some(key), &caller, &options, request).await;
     }
     let (head, body) = request.into_parts();
-    write.raw(&head.headers, key, body).await
+    let object = app.backend.object(&bucket, &key);
+    let options = options.of(object, &caller, "put", &head.headers)?;
+    let kept = object_headers::from_request(&head.headers)?;
+    let put = object.put(incoming(&head.headers, body)?, kept, options).await?;
+    Ok(written(StatusCode::CREATED, object, &put.outcome))
 }
 
 /// Write an object
@@ -173,7 +177,7 @@ pub(super) async fn put(
 /// only the versions that it covers are replaced. Others remain as siblings.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "post_object", tag = "objects",
-    params(Target, WriteOptions, WriteHeaders),
+    params(Target, WriteQuery, WriteHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
@@ -185,7 +189,7 @@ pub(super) async fn post(
     app: App,
     caller: axum::Extension<Caller>,
     target: Target,
-    options: Query<WriteOptions>,
+    options: Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
     put(app, caller, target, options, request).await
@@ -196,7 +200,7 @@ pub(super) async fn post(
 /// The form contains one file. Its file name is the key.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/objects", operation_id = "post_form", tag = "objects",
-    params(InBucket, WriteOptions, WriteHeaders),
+    params(InBucket, WriteQuery, WriteHeaders),
     request_body(content = Form, content_type = "multipart/form-data"),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
@@ -208,130 +212,77 @@ pub(super) async fn post_form(
     State(app): App,
     axum::Extension(caller): axum::Extension<Caller>,
     Path(InBucket { bucket }): Path<InBucket>,
-    Query(options): Query<WriteOptions>,
+    Query(options): Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
-    let bucket = app.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&bucket).await?;
     if !is_form(request.headers()) {
         return Err(Problem::bad_request(
             "a POST to a bucket must be multipart/form-data with a file",
             "send raw bodies with PUT /v1/buckets/{bucket}/objects/{key}",
         ));
     }
-    let write = Write {
-        app: &app,
-        bucket: &bucket,
-        caller: &caller,
-        options: &options,
+    refuse_conditions(request.headers())?;
+    put_form(&app.backend, &bucket, None, &caller, &options, request).await
+}
+
+async fn put_form(
+    backend: &Backend,
+    bucket: &Bucket,
+    key: Option<String>,
+    caller: &Caller,
+    query: &WriteQuery,
+    request: Request<Body>,
+) -> ApiResult {
+    let mut headers = request.headers().clone();
+    let form = Multipart::from_request(request, &()).await;
+    let mut form = form.map_err(|error| Problem::bad_request(error.to_string(), "send multipart/form-data"))?;
+    let field = form.next_field().await.map_err(|error| malformed(&error))?;
+    let Some(field) = field else {
+        return Err(Problem::bad_request("the form is empty", "send one file"));
     };
-    write.form(request, None).await
-}
-
-struct Write<'a> {
-    app: &'a RestState,
-    bucket: &'a BucketRef,
-    caller: &'a Caller,
-    options: &'a WriteOptions,
-}
-
-impl Write<'_> {
-    async fn raw(&self, headers: &HeaderMap, key: String, body: Body) -> ApiResult {
-        let length = content_length(headers)?;
-        let plan = self.plan(length, declared_checksum(headers)?.map(|(algorithm, _)| algorithm));
-        let writer = self.app.objects.write_body(self.bucket, &key, BodyPurpose::Object);
-        let stream = body.into_data_stream();
-        let received = ingest::receive_body(stream, writer, plan).await;
-        let received = received.map_err(|error| Problem::ingest_failed(&error))?;
-        self.commit(headers, key, received).await
-    }
-
-    async fn form(&self, request: Request<Body>, key: Option<String>) -> ApiResult {
-        let mut headers = request.headers().clone();
-        let form = Multipart::from_request(request, &()).await;
-        let mut form = form.map_err(|error| Problem::bad_request(error.to_string(), "send multipart/form-data"))?;
-        let field = form.next_field().await.map_err(|error| malformed(&error))?;
-        let Some(field) = field else {
-            return Err(Problem::bad_request("the form is empty", "send one file"));
-        };
-        let key = match key.or_else(|| field.file_name().map(str::to_owned)) {
-            Some(key) => key,
-            None => {
-                return Err(Problem::bad_request(
-                    format!("the field {} is not a file", field.name().unwrap_or_default()),
-                    "send one file with a name and no other fields",
-                ));
-            }
-        };
-        validate_key(&key)?;
-        // The form's content type is not the file's.
-        headers.remove(header::CONTENT_TYPE);
-        headers.remove(header::CONTENT_LENGTH);
-        if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
-            headers.insert(header::CONTENT_TYPE, kind);
-        }
-        let received = self.take_field(&key, &headers, field).await?;
-        if let Some(extra) = form.next_field().await.map_err(|error| malformed(&error))? {
+    let key = match key.or_else(|| field.file_name().map(str::to_owned)) {
+        Some(key) => key,
+        None => {
             return Err(Problem::bad_request(
-                format!("the form has an unexpected field, {}", extra.name().unwrap_or_default()),
-                "send one file and no other fields; nothing was stored",
+                format!("the field {} is not a file", field.name().unwrap_or_default()),
+                "send one file with a name and no other fields",
             ));
         }
-        self.commit(&headers, key, received).await
+    };
+    validate_key(&key)?;
+    // The form's content type is not the file's.
+    headers.remove(header::CONTENT_TYPE);
+    if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
+        headers.insert(header::CONTENT_TYPE, kind);
     }
+    let object = backend.object(bucket, &key);
+    let options = query.of(object, caller, "put", &headers)?;
+    let kept = object_headers::from_request(&headers)?;
+    let file = field.map_err(Problem::incomplete_body);
+    let file = IncomingBody::new(file, None, declared_digests(&headers)?);
+    let received = object.receive(file).await?;
+    if let Some(extra) = form.next_field().await.map_err(|error| malformed(&error))? {
+        return Err(Problem::bad_request(
+            format!("the form has an unexpected field, {}", extra.name().unwrap_or_default()),
+            "send one file and no other fields; nothing was stored",
+        ));
+    }
+    let put = object.commit(received, kept, options).await?;
+    Ok(written(StatusCode::CREATED, object, &put.outcome))
+}
 
-    async fn take_field(&self, key: &str, headers: &HeaderMap, field: Field<'_>) -> Result<ReceivedBody, Problem> {
-        let plan = self.plan(None, declared_checksum(headers)?.map(|(algorithm, _)| algorithm));
-        let writer = self.app.objects.write_body(self.bucket, key, BodyPurpose::Object);
-        let received = ingest::receive_body(field.into_stream(), writer, plan).await;
-        received.map_err(|error| Problem::ingest_failed(&error))
-    }
-
-    const fn plan(&self, length: Option<u64>, checksum: Option<Algorithm>) -> IngestOptions {
-        IngestOptions {
-            length,
-            bytes_max: BODY_BYTES_MAX,
-            checksum,
-            idle_timeout: self.app.body_idle_timeout,
-        }
-    }
-
-    /// Verifies the received body, stores it, and writes the version.
-    async fn commit(&self, headers: &HeaderMap, key: String, mut received: ReceivedBody) -> ApiResult {
-        refuse_conditions(headers)?;
-        let place = ObjectRef {
-            objects: &*self.app.objects,
-            bucket: self.bucket,
-            key: &key,
-        };
-        let context = context_of(&place, headers)?;
-        let wait_all = self.options.waits_for_all()?;
-        let mut kept = object_headers::from_request(headers).map_err(|refused| Problem::invalid_headers(&refused))?;
-        verify_digests(headers, &received)?;
-        if let Some((algorithm, _)) = declared_checksum(headers)?
-            && let Some(value) = received.checksum.take()
-        {
-            object_headers::set(&mut kept, algorithm.header(), value);
-        }
-        let etag = received.etag();
-        let body = received.store().await.map_err(|error| Problem::write_failed(&error))?;
-        let put = PutObject {
-            request: request_of(headers, self.caller, "put", self.bucket, &key),
-            context,
-            value: PutValue::Object {
-                etag,
-                headers: kept,
-                body,
-            },
-            w: self.options.w,
-            wait_all,
-        };
-        let outcome = self.app.objects.put(self.bucket, &key, put).await;
-        let outcome = outcome.map_err(|error| Problem::write_failed(&error))?;
-        let token = place.token(&outcome.context);
-        let mut response = with_context(SortedJson(place.outcome(&outcome, &token)), &token);
-        *response.status_mut() = StatusCode::CREATED;
-        Ok(response)
-    }
+/// A request's body, with the length and the digests that its headers declare.
+pub(super) fn incoming(
+    headers: &HeaderMap,
+    body: Body,
+) -> ApiResult<IncomingBody<impl Stream<Item = ApiResult<Bytes>> + use<>>> {
+    // hyper has refused a length that is no number.
+    let length = headers
+        .get(header::CONTENT_LENGTH)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let bytes = body.into_data_stream().map_err(Problem::incomplete_body);
+    Ok(IncomingBody::new(bytes, length, declared_digests(headers)?))
 }
 
 fn is_form(headers: &HeaderMap) -> bool {
@@ -350,20 +301,6 @@ fn malformed(error: &axum::extract::multipart::MultipartError) -> Problem {
     )
 }
 
-pub(super) fn content_length(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
-    let Some(value) = headers.get(header::CONTENT_LENGTH) else {
-        return Ok(None);
-    };
-    let length = value.to_str().ok().and_then(|text| text.parse().ok());
-    match length {
-        Some(length) => Ok(Some(length)),
-        None => Err(Problem::bad_request(
-            "Content-Length is not a number",
-            "send the length in bytes",
-        )),
-    }
-}
-
 /// Rejects conditional writes. They are not implemented, and ignoring the condition could overwrite
 /// data.
 pub(super) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
@@ -377,43 +314,4 @@ pub(super) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
         return Err(Problem::not_implemented("a conditional write"));
     }
     Ok(())
-}
-
-/// The causal context that the client sent.
-pub(super) fn context_of(place: &ObjectRef<'_>, headers: &HeaderMap) -> Result<Option<Context>, Problem> {
-    let Some(token) = headers.get(CONTEXT) else {
-        return Ok(None);
-    };
-    let context = token
-        .to_str()
-        .ok()
-        .and_then(|token| place.objects.open_context(place.bucket, place.key, token));
-    match context {
-        Some(context) => Ok(Some(context)),
-        None => Err(Problem::bad_request(
-            "Holdfast-Context belongs to another key or cluster",
-            "send the context of a read or write of the same key, unchanged",
-        )),
-    }
-}
-
-/// The id of a write (rule D7).
-pub(super) fn request_of(
-    headers: &HeaderMap,
-    caller: &Caller,
-    operation: &str,
-    bucket: &BucketRef,
-    key: &str,
-) -> RequestId {
-    match headers.get(REQUEST_ID) {
-        Some(id) => request_id::from_invocation(&caller.principal, operation, bucket.settings.id, key, id.as_bytes()),
-        None => request_id::random(),
-    }
-}
-
-/// For bodies that cannot fail.
-impl From<Infallible> for Problem {
-    fn from(never: Infallible) -> Self {
-        match never {}
-    }
 }

@@ -9,14 +9,14 @@
 //! - `POST …?upload=ID` completes the upload
 //! - `DELETE …?upload=ID` aborts it
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
-use holdfast_core::ids::{RequestId, UploadId};
-use holdfast_core::request::{UploadInfo, UploadPart, UploadState};
+use holdfast_core::ids::UploadId;
+use holdfast_core::request::{UploadPart, UploadState};
+use holdfast_s3::limits::{PART_BYTES_MIN, PART_NUMBER_MAX};
+use holdfast_s3::multipart::{CompletedPart, UploadName};
+use holdfast_s3::object_headers;
 use http::header::HeaderMap;
 use http::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -25,19 +25,15 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::buckets::document;
 use super::json::{SortedJson, Success, one_of};
-use super::object::with_context;
-use super::object_json::{ObjectRef, WriteResult};
+use super::object::written;
+use super::object_json::WriteResult;
 use super::problem_responses::{AnyConflict, BadRequest, BodyFaults, NoSuchUpload, ReadFaults, WriteFaults};
 use super::query::Query;
-use super::upload::{Target, content_length, refuse_conditions};
+use super::upload::{Target, incoming, refuse_conditions};
 use super::{App, RestState};
 use crate::authentication::Caller;
-use crate::ingest::{self, IngestOptions};
-use crate::limits::{BODY_BYTES_MAX, OBJECT_BYTES_MAX, PART_BYTES_MIN, PART_NUMBER_MAX};
-use crate::object_headers;
-use crate::object_store::{BodyPurpose, CompleteUpload, NewUpload};
+use crate::operations::OperationError;
 use crate::problem::{ApiResult, Problem};
-use crate::s3::etag_of_parts;
 
 /// Selects an upload.
 #[derive(Deserialize, Default, IntoParams)]
@@ -208,7 +204,7 @@ pub(super) fn upload_id(text: &str) -> Option<UploadId> {
 }
 
 fn wanted(upload: Option<&str>) -> ApiResult<UploadId> {
-    upload.and_then(upload_id).ok_or_else(no_such_upload)
+    Ok(upload.and_then(upload_id).ok_or(OperationError::NoSuchUpload)?)
 }
 
 type By = axum::Extension<Caller>;
@@ -247,14 +243,10 @@ pub(super) async fn begin_or_complete(
         ));
     }
     refuse_conditions(&head.headers)?;
-    let headers = object_headers::from_request(&head.headers).map_err(|refused| Problem::invalid_headers(&refused))?;
-    let bucket = app.bucket(&target.bucket).await?;
-    let new = NewUpload {
-        headers,
-        initiator: caller.principal,
-    };
-    let id = app.objects.create_upload(&bucket, &target.key, new).await;
-    let id = id.map_err(|error| Problem::write_failed(&error))?;
+    let headers = object_headers::from_request(&head.headers)?;
+    let bucket = app.backend.bucket(&target.bucket).await?;
+    let object = app.backend.object(&bucket, &target.key);
+    let id = object.create_upload(caller.principal, headers, None).await?;
     let response = SortedJson(UploadBegun {
         status: Success::Success,
         bucket: bucket.name.clone(),
@@ -289,43 +281,21 @@ pub(super) async fn put_part(
     let number = which.part.filter(|number| (1..=PART_NUMBER_MAX).contains(number));
     let number = number
         .ok_or_else(|| Problem::bad_request("part must be a number from 1 to 10000", "use for example &part=1"))?;
-    let bucket = app.bucket(&bucket).await?;
-    let writer = app.objects.write_body(&bucket, &key, BodyPurpose::Part { upload });
-    let plan = IngestOptions {
-        length: content_length(&headers)?,
-        bytes_max: BODY_BYTES_MAX,
-        checksum: None,
-        idle_timeout: app.body_idle_timeout,
+    let bucket = app.backend.bucket(&bucket).await?;
+    let object = app.backend.object(&bucket, &key);
+    let named = which.upload.and_then(|text| UploadName::parse(&text).ok());
+    let upload = UploadName {
+        id: upload.0,
+        checksum: named.and_then(|named| named.checksum),
     };
-    let received = ingest::receive_body(body.into_data_stream(), writer, plan).await;
-    let received = received.map_err(|error| Problem::ingest_failed(&error))?;
-    if let Some(given) = headers.get("content-md5")
-        && given.as_bytes() != crate::checksum::base64(&received.md5).as_bytes()
-    {
-        return Err(Problem::bad_request(
-            "the Content-MD5 does not match the received part",
-            "send it again; nothing was stored",
-        ));
-    }
-    let (etag, size) = (received.etag(), received.bytes);
-    let stored = received.store().await.map_err(|error| Problem::write_failed(&error))?;
-    let StoredBody::Chunked { manifest, .. } = stored else {
-        return Err(not_a_part());
-    };
-    let [stored] = manifest.parts.as_slice() else {
-        return Err(not_a_part());
-    };
-    let part = UploadPart {
-        number,
-        part: stored.id,
-        size,
-        chunk_bytes: stored.chunk_bytes,
-        etag: etag.clone(),
-        checksums: Vec::new(),
-        modified_ms: 0,
-    };
-    let put = app.objects.put_part(&bucket, &key, upload, part).await;
-    put.map_err(|error| Problem::write_failed(&error))?;
+    let put = async { object.put_part(upload, number, incoming(&headers, body)?).await };
+    let UploadPart { etag, size, .. } = put.await.map_err(|mut problem| {
+        // Clients of this route know a wrong Content-MD5 by this word.
+        if problem.error == "bad_digest" && headers.contains_key("content-md5") {
+            problem.error = "bad_request";
+        }
+        problem
+    })?;
     Ok(SortedJson(PartSent {
         status: Success::Success,
         number,
@@ -347,13 +317,9 @@ pub(super) async fn read(
     target: Target,
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadStatus>> {
-    let bucket = app.bucket(&target.bucket).await?;
+    let bucket = app.backend.bucket(&target.bucket).await?;
     let id = wanted(which.upload.as_deref())?;
-    let (info, parts) = app
-        .objects
-        .upload(&bucket, &target.key, id)
-        .await
-        .map_err(|fault| Problem::read_failed(&fault))?;
+    let (info, parts) = app.backend.object(&bucket, &target.key).read_upload(id).await?;
     let parts = parts.into_iter().map(|part| PartHeld {
         number: part.number,
         etag: part.etag,
@@ -382,10 +348,9 @@ pub(super) async fn give_up(
     target: Target,
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadGivenUp>> {
-    let bucket = app.bucket(&target.bucket).await?;
+    let bucket = app.backend.bucket(&target.bucket).await?;
     let id = wanted(which.upload.as_deref())?;
-    let aborted = app.objects.abort_upload(&bucket, &target.key, id).await;
-    aborted.map_err(|error| Problem::write_failed(&error))?;
+    app.backend.object(&bucket, &target.key).abort_upload(id).await?;
     Ok(SortedJson(UploadGivenUp {
         status: Success::Success,
         upload: id.to_string(),
@@ -393,103 +358,18 @@ pub(super) async fn give_up(
     }))
 }
 
-async fn complete(app: &RestState, target: Target, id: UploadId, chosen: Chosen) -> ApiResult {
-    let bucket = app.bucket(&target.bucket).await?;
-    let (info, parts) = app
-        .objects
-        .upload(&bucket, &target.key, id)
-        .await
-        .map_err(|fault| Problem::read_failed(&fault))?;
-    if info.state != UploadState::Open {
-        return Err(no_such_upload());
-    }
-    let complete = assembled(info, parts, &chosen.parts, id)?;
-    let outcome = app.objects.complete_upload(&bucket, &target.key, id, complete).await;
-    let outcome = outcome.map_err(|error| Problem::write_failed(&error))?;
-    let place = ObjectRef {
-        objects: &*app.objects,
-        bucket: &bucket,
-        key: &target.key,
-    };
-    let token = place.token(&outcome.context);
-    let mut response = with_context(SortedJson(place.outcome(&outcome, &token)), &token);
-    *response.status_mut() = StatusCode::CREATED;
-    Ok(response)
-}
-
-/// Joins the chosen parts.
-fn assembled(
-    info: UploadInfo,
-    parts: Vec<UploadPart>,
-    chosen: &[ChosenPart],
-    id: UploadId,
-) -> ApiResult<CompleteUpload> {
-    let mut by_number: BTreeMap<u16, UploadPart> = parts.into_iter().map(|part| (part.number, part)).collect();
-    if !chosen.is_empty() {
-        let mut named = BTreeMap::new();
-        for wanted in chosen {
-            let part = by_number.remove(&wanted.number).filter(|part| part.etag == wanted.etag);
-            let part =
-                part.ok_or_else(|| wrong_parts(format!("part {} does not exist, or has another ETag", wanted.number)))?;
-            named.insert(wanted.number, part);
-        }
-        by_number = named;
-    }
-    let parts: Vec<UploadPart> = by_number.into_values().collect();
-    let all_but_last = parts.len().saturating_sub(1);
-    if let Some(small) = parts.iter().take(all_but_last).find(|part| part.size < PART_BYTES_MIN) {
-        return Err(wrong_parts(format!(
-            "part {} is smaller than {PART_BYTES_MIN} bytes, and not the last",
-            small.number
-        )));
-    }
-    if parts.iter().map(|part| part.size).sum::<u64>() > OBJECT_BYTES_MAX {
-        return Err(wrong_parts("the object would be larger than 5 TiB".to_owned()));
-    }
-    let tags: Vec<&str> = parts.iter().map(|part| part.etag.as_str()).collect();
-    let etag = etag_of_parts(&tags).filter(|_| !tags.is_empty());
-    let etag = etag.ok_or_else(|| wrong_parts("the upload has no parts".to_owned()))?;
-    let mut headers = info.headers;
-    // S3 stores the checksum algorithm of an upload as a header. It is not a header of the object.
-    headers.retain(|(name, _)| name != "x-amz-checksum-algorithm" && name != "x-amz-checksum-type");
-    let parts = parts.into_iter().map(|part| ManifestPart {
-        id: part.part,
-        number: part.number,
-        size: part.size,
-        chunk_bytes: part.chunk_bytes,
-        checksums: part.checksums,
-    });
-    Ok(CompleteUpload {
-        request: RequestId(id.0),
+async fn complete(app: &RestState, target: Target, id: UploadId, mut chosen: Chosen) -> ApiResult {
+    let bucket = app.backend.bucket(&target.bucket).await?;
+    let object = app.backend.object(&bucket, &target.key);
+    chosen.parts.sort_by_key(|part| part.number);
+    let part = |ChosenPart { number, etag }| CompletedPart {
+        number,
         etag,
-        headers,
-        manifest: Manifest { parts: parts.collect() },
-    })
-}
-
-fn wrong_parts(message: String) -> Problem {
-    Problem::bad_request(
-        message,
-        "list the parts with GET, send missing ones, and complete again",
-    )
-}
-
-fn no_such_upload() -> Problem {
-    Problem::new(
-        StatusCode::NOT_FOUND,
-        "no_such_upload",
-        "the upload does not exist, or was completed or aborted",
-        "create a new upload",
-    )
-}
-
-fn not_a_part() -> Problem {
-    Problem::new(
-        StatusCode::INTERNAL_SERVER_ERROR,
-        "internal",
-        "internal error: the body of the part was not stored as a part",
-        "send the part again, and report this with the node's log",
-    )
+        checksums: Vec::new(),
+    };
+    let parts: Vec<_> = chosen.parts.into_iter().map(part).collect();
+    let outcome = object.join_parts(id, &parts).await?;
+    Ok(written(StatusCode::CREATED, object, &outcome))
 }
 
 #[cfg(test)]

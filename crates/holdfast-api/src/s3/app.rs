@@ -18,8 +18,8 @@ use super::coalesced_body::CoalescedBody;
 use super::filename_expansion::FilenameExpansion;
 use super::request_filter::RequestFilter;
 use super::{S3Settings, buffer_budget, complete_response, errors, long_copy, request_filter, service, xml_document};
-use crate::object_store::ObjectStore;
 use crate::request_id;
+use crate::s3::adapter::S3Objects;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
 use crate::sigv4::{SigV4Header, SignedPayload};
 
@@ -29,14 +29,15 @@ pub struct S3App {
     filter: RequestFilter,
     buffer_budget: BufferBudget,
     body_idle_timeout: Duration,
-    objects: Arc<dyn ObjectStore>,
+    objects: Arc<S3Objects>,
     region: String,
 }
 
 impl S3App {
     /// Creates the service.
     #[must_use]
-    pub fn new(config: &ApiConfig, objects: Arc<dyn ObjectStore>) -> Self {
+    pub fn new(config: &ApiConfig, backend: Arc<crate::operations::Backend>) -> Self {
+        let objects = Arc::new(S3Objects(backend));
         let settings = S3Settings {
             region: config.region.clone(),
             base_domains: config.base_domains.clone(),
@@ -126,7 +127,7 @@ impl S3App {
             _ => Body::http_body(body),
         };
         let body = if head.method == Method::POST && xml_document::is_multi_delete(head.uri.query()) {
-            xml_document::receive(&mut head, body, &*self.objects, &self.region).await?
+            xml_document::receive(&mut head, body, &self.objects, &self.region).await?
         } else {
             body
         };

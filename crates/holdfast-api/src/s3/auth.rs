@@ -8,11 +8,11 @@ use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 
 use super::{errors, parameters, request_filter};
-use crate::object_store::ObjectStore;
+use crate::s3::adapter::S3Objects;
 use crate::serve::RequestInfo;
 
 /// Looks up the cluster's access keys.
-pub(super) struct Keys(pub(super) Arc<dyn ObjectStore>);
+pub(super) struct Keys(pub(super) Arc<S3Objects>);
 
 #[async_trait::async_trait]
 impl S3Auth for Keys {

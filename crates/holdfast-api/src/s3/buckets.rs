@@ -9,7 +9,7 @@ use s3s::dto::{
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 use super::{S3Handlers, errors, principal, timestamp, unsupported_headers};
-use crate::object_store::NewBucket;
+use crate::s3::adapter::NewBucket;
 
 /// In this region, buckets have no location constraint, and creating one's own bucket again
 /// succeeds.

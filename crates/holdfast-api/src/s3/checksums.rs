@@ -9,7 +9,7 @@ use s3s::{S3Error, S3Result, TrailingHeaders, s3_error};
 
 use super::errors::custom;
 use crate::checksum::{ALGORITHMS, Algorithm, decode};
-use crate::ingest::ReceivedBody;
+use crate::s3::adapter::ReceivedBody;
 
 /// Sets the field of a checksum in an output. All outputs have the same five fields.
 macro_rules! set_checksum {

@@ -22,11 +22,11 @@ use super::list::checksum_type;
 use super::put_object::{NewObject, put_version};
 use super::{S3Handlers, errors, principal, timestamp, unsupported_headers, write_id};
 use crate::checksum::{Algorithm, is_composite};
-use crate::ingest::{self, IngestOptions};
 use crate::limits::BODY_BYTES_MAX;
 use crate::object_headers;
-use crate::object_store::{BodyPurpose, BodyStream, BucketRef};
 use crate::preconditions::PreconditionResult;
+use crate::s3::adapter::{self as ingest, IngestOptions};
+use crate::s3::adapter::{BodyPurpose, BodyStream, BucketRef};
 
 /// Preconditions on the source of a copy.
 pub(super) struct CopySourceConditions {

@@ -14,7 +14,7 @@ use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 
 use super::{S3Handlers, errors, principal, unsupported_headers, write_id};
 use crate::limits::PAGE_ENTRIES_MAX;
-use crate::object_store::{BucketRef, PutObject};
+use crate::s3::adapter::{BucketRef, PutObject};
 
 /// Concurrent deletes of one request. Enough to share disk syncs, and few enough for other
 /// requests.

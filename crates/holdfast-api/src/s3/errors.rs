@@ -7,9 +7,9 @@
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 use s3s::{S3Error, S3ErrorCode, StdError, s3_error};
 
-use crate::ingest::IngestError;
 use crate::object_headers::InvalidHeaders;
-use crate::object_store::DeleteBucketError;
+use crate::s3::adapter::DeleteBucketError;
+use crate::s3::adapter::IngestError;
 use crate::serve::STALLED;
 
 /// An error with a code that `s3s` does not know.

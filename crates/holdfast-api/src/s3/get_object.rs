@@ -17,9 +17,9 @@ use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use super::{S3Handlers, errors, unsupported_headers};
 use crate::checksum::is_composite;
 use crate::object_headers;
-use crate::object_store::{BucketRef, GetObject};
 use crate::preconditions::{EtagMatch, PreconditionResult, Preconditions, range_applies};
 use crate::response_body::ResponseBody;
+use crate::s3::adapter::{BucketRef, GetObject};
 
 /// Number of concurrent versions, if there are several (rule Q3).
 const SIBLINGS: HeaderName = HeaderName::from_static("holdfast-siblings");
@@ -75,7 +75,7 @@ pub(super) async fn get_object(
         ])?,
     };
     let found = find(s3, &input.bucket, read_request, WantedBodies::Newest).await?;
-    let body = s3.objects.read_body(
+    let body = s3.objects.reader(
         &found.bucket,
         found.version.content.body,
         found.row,

@@ -14,7 +14,7 @@ use super::listing_xml::ListingXml;
 use super::{S3Handlers, errors, unsupported_headers};
 use crate::checksum::{base64, is_composite};
 use crate::limits::PAGE_ENTRIES_MAX;
-use crate::object_store::{BucketRef, ListObjects};
+use crate::s3::adapter::{BucketRef, ListObjects};
 
 /// Characters that `encoding-type=url` does not encode.
 const URL_SAFE: AsciiSet = NON_ALPHANUMERIC

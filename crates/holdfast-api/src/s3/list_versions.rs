@@ -11,7 +11,7 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use super::list::url_encode;
 use super::{S3Handlers, errors, timestamp, unsupported_headers};
 use crate::limits::PAGE_ENTRIES_MAX;
-use crate::object_store::ListObjects;
+use crate::s3::adapter::ListObjects;
 
 pub(super) async fn list_object_versions(
     s3: &S3Handlers,

@@ -1,4 +1,4 @@
-//! The S3 API, built with `s3s` on [`crate::object_store::ObjectStore`].
+//! The S3 API, built with `s3s` on [`crate::s3::adapter::S3Objects`].
 //!
 //! `s3s` parses requests, checks signatures and writes XML. [`request_filter`] runs before it and
 //! refuses requests that `s3s` would misinterpret. [`complete_response`] runs after it. Each
@@ -7,6 +7,7 @@
 //! **Invariants.** Nothing is committed before its body is verified. No option is silently ignored:
 //! it is honoured, or the request fails with `NotImplemented`.
 
+pub mod adapter;
 mod app;
 mod attributes;
 mod auth;
@@ -42,14 +43,13 @@ use holdfast_core::ids::RequestId;
 use http::HeaderMap;
 
 pub use app::S3App;
-pub(crate) use multipart::complete::etag_of as etag_of_parts;
 
 use s3s::S3Result;
 use s3s::auth::Credentials;
 use s3s::service::{S3Service, S3ServiceBuilder};
 
-use crate::object_store::{BucketRef, ObjectStore};
 use crate::request_id;
+use crate::s3::adapter::{BucketRef, S3Objects};
 
 /// Configuration of the S3 service.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ pub struct S3Settings {
 
 /// The handlers of all S3 operations.
 pub(crate) struct S3Handlers {
-    pub(crate) objects: Arc<dyn ObjectStore>,
+    pub(crate) objects: Arc<S3Objects>,
     pub(crate) settings: Arc<S3Settings>,
     /// Canonical user id. There is one account, and all access keys share its buckets.
     pub(crate) owner_id: String,
@@ -81,8 +81,10 @@ const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Builds the `s3s` service.
 #[must_use]
-pub fn service(objects: Arc<dyn ObjectStore>, settings: Arc<S3Settings>) -> S3Service {
-    let owner_id = blake3::hash(objects.cluster().cluster.as_bytes()).to_hex().to_string();
+pub fn service(objects: Arc<S3Objects>, settings: Arc<S3Settings>) -> S3Service {
+    let owner_id = blake3::hash(objects.0.server.view().cluster.as_bytes())
+        .to_hex()
+        .to_string();
     let mut builder = S3ServiceBuilder::new(S3Handlers {
         objects: Arc::clone(&objects),
         settings: Arc::clone(&settings),

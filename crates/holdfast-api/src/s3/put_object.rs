@@ -15,10 +15,10 @@ use super::checksums::{DeclaredDigests, set_checksum};
 use super::list::checksum_type;
 use super::{INVOCATION_ID, S3Handlers, errors, principal, request_filter, unsupported_headers, write_id};
 use crate::checksum::Algorithm;
-use crate::ingest::{self, IngestOptions};
 use crate::limits::BODY_BYTES_MAX;
 use crate::object_headers::{self, USER_METADATA_PREFIX};
-use crate::object_store::{BodyPurpose, BucketRef, PutObject};
+use crate::s3::adapter::{self as ingest, IngestOptions};
+use crate::s3::adapter::{BodyPurpose, BucketRef, PutObject};
 
 /// A version to write. Its body is already stored.
 pub(super) struct NewObject {

@@ -18,13 +18,13 @@ use sha2::Sha256;
 use super::checksums::content_md5;
 use super::{XML_BYTES_MAX, errors};
 use crate::checksum::{ALGORITHMS, Hasher, hex};
-use crate::object_store::ObjectStore;
+use crate::s3::adapter::S3Objects;
 use crate::sigv4::{SigV4Header, SignedPayload};
 
 const CONTENT_SHA256: &str = "x-amz-content-sha256";
 
 /// Receives the document of a request, and returns what `s3s` reads in its place.
-pub(super) async fn receive(head: &mut Parts, body: Body, objects: &dyn ObjectStore, region: &str) -> S3Result<Body> {
+pub(super) async fn receive(head: &mut Parts, body: Body, objects: &S3Objects, region: &str) -> S3Result<Body> {
     let collected = Limited::new(body, XML_BYTES_MAX).collect().await;
     let document = collected.map_err(|_| {
         s3_error!(
@@ -53,7 +53,7 @@ async fn sign_again(
     head: &mut Parts,
     document: &[u8],
     rewritten: &[u8],
-    objects: &dyn ObjectStore,
+    objects: &S3Objects,
     region: &str,
 ) -> S3Result<()> {
     let authorization = head.headers.get(AUTHORIZATION).cloned();

@@ -34,9 +34,10 @@ pub(crate) use request_stats::{RequestStats, request_stats};
 pub use tls::{TlsError, TlsReloader};
 
 use crate::grpc::GrpcApp;
-use crate::object_store::ObjectStore;
+use crate::operations::Backend;
 use crate::rest::RestApp;
 use crate::s3::S3App;
+use crate::server::Server;
 use connection::Protocol;
 use listen::Listener;
 use tls::{Acceptor, Alpn};
@@ -65,8 +66,9 @@ impl Frontends {
     ///
     /// # Errors
     /// When an address cannot be bound, or the certificate or key cannot be used.
-    pub async fn bind(config: ApiConfig, objects: Arc<dyn ObjectStore>) -> Result<Self, BindError> {
+    pub async fn bind(config: ApiConfig, server: impl Server) -> Result<Self, BindError> {
         prometheus::install();
+        let backend = Arc::new(Backend::new(server, config.limits.body_idle_timeout));
         let tls = config
             .tls
             .clone()
@@ -81,14 +83,14 @@ impl Frontends {
         };
         let s3 = FrontendPort {
             listener: Listener::bind("S3", &config.s3_addresses).await?,
-            protocol: Protocol::S3(Arc::new(S3App::new(&config, Arc::clone(&objects)))),
+            protocol: Protocol::S3(Arc::new(S3App::new(&config, Arc::clone(&backend)))),
             tls: acceptor(Alpn::Http1)?,
         };
         let rest = FrontendPort {
             listener: Listener::bind("REST", &config.rest_addresses).await?,
             protocol: Protocol::Rest(
-                Arc::new(RestApp::new(&config, Arc::clone(&objects))),
-                Arc::new(GrpcApp::new(&config, objects)),
+                Arc::new(RestApp::new(&config, Arc::clone(&backend))),
+                Arc::new(GrpcApp::new(&config, backend)),
             ),
             tls: acceptor(Alpn::Http2)?,
         };

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use holdfast_core::event::ClusterEvent;
 
-use crate::object_store::EventNotice;
+use crate::server::EventNotice;
 
 /// Number of events kept of each kind.
 const KEPT_MAX: usize = 100;
@@ -67,7 +67,7 @@ mod tests {
     use holdfast_core::ids::{BucketId, NodeId, ObjectKey};
 
     use super::{EventHistory, KEPT_MAX};
-    use crate::object_store::EventNotice;
+    use crate::server::EventNotice;
 
     fn happened(event: ClusterEvent) -> EventNotice {
         EventNotice::Happened { at_ms: 1, event }

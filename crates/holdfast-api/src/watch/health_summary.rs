@@ -9,7 +9,7 @@ use holdfast_core::member::facts::{Hinted, Trust};
 use holdfast_core::member::state::MemberState;
 use holdfast_core::repair::RepairReport;
 
-use crate::object_store::{ClusterView, MemberStatus, PreferenceLists};
+use crate::server::{ClusterView, MemberStatus, PreferenceLists};
 
 /// Severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -5,13 +5,15 @@
 //! ignored, because a newer version may have sent them.
 
 use holdfast_core::ids::NodeId;
+use holdfast_core::place::partition_of;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
-use crate::object_store::{PreferenceLists, RequestSample, SampledOperation};
+use crate::operations::samples::{RequestSample, SampledOperation};
 use crate::rest::one_of;
+use crate::server::PreferenceLists;
 
 /// Longest bucket and key together of a request in a sample. Several must fit into a datagram.
 const NAME_BYTES_MAX: usize = 240;
@@ -117,7 +119,7 @@ pub(super) fn request(sample: &RequestSample, via: NodeId, ring: &PreferenceList
         },
         bucket: sample.bucket.clone(),
         key: sample.key.clone(),
-        partition: sample.partition,
+        partition: partition_of(sample.position, ring.partition_bits).0,
         via: index(&via),
         coordinator: index(&sample.coordinator),
         homes: indexes(&sample.homes),

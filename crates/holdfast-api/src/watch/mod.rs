@@ -22,9 +22,11 @@ use serde_json::Value;
 use tokio::sync::{Notify, broadcast};
 use tokio::task::AbortHandle;
 
+use crate::clock::now_ms;
 use crate::console::Sessions;
-use crate::object_store::{ClusterView, ObjectStore, PreferenceLists, Role};
+use crate::operations::Backend;
 use crate::rest::EventFormatter;
+use crate::server::{ClusterView, PreferenceLists};
 use event_history::EventHistory;
 use health_summary::{ClusterHealth, HealthSummary};
 pub(crate) use messages::SampledRequest;
@@ -54,7 +56,7 @@ pub(crate) struct ClusterWatch {
 
 /// State shared by the task and the connected clients.
 pub(crate) struct WatchState {
-    objects: Arc<dyn ObjectStore>,
+    backend: Arc<Backend>,
     /// `None` after shutdown was requested.
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
@@ -65,9 +67,9 @@ pub(crate) struct WatchState {
 
 impl ClusterWatch {
     /// Starts the task. Call it within a tokio runtime.
-    pub(crate) fn begin(objects: Arc<dyn ObjectStore>, sessions: Arc<Sessions>) -> Self {
+    pub(crate) fn begin(backend: Arc<Backend>, sessions: Arc<Sessions>) -> Self {
         let state = Arc::new(WatchState {
-            objects,
+            backend,
             frames: Mutex::new(Some(broadcast::Sender::new(FRAMES_KEPT_MAX))),
             reports: Mutex::new(PeerReports::default()),
             ring: Mutex::new(None),
@@ -98,10 +100,10 @@ impl WatchState {
         };
         self.wake.notify_one();
         let history = self.reports().history.all();
-        let formatter = EventFormatter::of(&*self.objects);
+        let formatter = EventFormatter::of(&self.backend);
         let history = history
             .iter()
-            .map(|notice| frame("past", &formatter.event_json(&*self.objects, notice)));
+            .map(|notice| frame("past", &formatter.event_json(&self.backend, notice)));
         (history.collect(), frames)
     }
 
@@ -112,14 +114,14 @@ impl WatchState {
 
     /// The health summary, as far as this node knows.
     pub(crate) fn sentence(&self, view: &ClusterView) -> HealthSummary {
-        if self.objects.role() == Role::Gateway {
+        let Some(node) = self.backend.server.node() else {
             return HealthSummary::of_gateway(view);
-        }
+        };
         let hints = self.hints(view);
         ClusterHealth {
             view,
             ring: self.ring(view.epoch).as_deref(),
-            repair: &self.objects.repair_report(),
+            repair: &node.repair_report(),
             hints: &hints,
             now_ms: now_ms(),
         }
@@ -130,14 +132,14 @@ impl WatchState {
     fn ring(&self, epoch: u64) -> Option<Arc<PreferenceLists>> {
         let mut known = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_ref().is_none_or(|ring| ring.epoch != epoch) {
-            *known = self.objects.preference_lists().map(Arc::new);
+            *known = self.backend.preference_lists().map(Arc::new);
         }
         known.clone()
     }
 
     /// The cluster as in `GET /v1/cluster`, with the statistics of all members.
     pub(crate) fn view(&self) -> Value {
-        let view = self.objects.cluster();
+        let view = self.backend.server.view();
         let sentence = self.sentence(&view);
         let reports = self.reports();
         let fresh = reports
@@ -147,7 +149,7 @@ impl WatchState {
         let stats = fresh.map(|(node, (_, stats))| (node.to_string(), stats.clone()));
         let stats = stats.collect();
         drop(reports);
-        crate::rest::view_json(&*self.objects, &view, &sentence, stats)
+        crate::rest::view_json(&self.backend, &view, &sentence, stats)
     }
 
     /// Hints of this node and those that others reported recently: (holder, home, count).
@@ -171,6 +173,13 @@ impl WatchState {
         self.frames.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// A gateway has no other members to tell.
+    fn send_datagram(&self, to: Option<NodeId>, message: &[u8]) {
+        if let Some(node) = self.backend.server.node() {
+            node.send_datagram(to, message);
+        }
+    }
+
     fn is_listened_to(&self) -> bool {
         self.frames().as_ref().is_some_and(|frames| frames.receiver_count() > 0)
     }
@@ -186,9 +195,4 @@ impl WatchState {
 /// Formats a server-sent event (HTML, §9.2).
 fn frame(kind: &str, data: &Value) -> SseFrame {
     format!("event: {kind}\ndata: {data}\n\n").into()
-}
-
-fn now_ms() -> u64 {
-    let elapsed = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    u64::try_from(elapsed.unwrap_or_default().as_millis()).unwrap_or(0)
 }

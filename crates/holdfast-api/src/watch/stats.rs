@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::object_store::ClusterView;
 use crate::serve::RequestStats;
+use crate::server::ClusterView;
 
 /// Most members whose hints are reported, those with the most hints first.
 const HOMES_MAX: usize = 8;

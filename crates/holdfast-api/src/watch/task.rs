@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use holdfast_core::ids::NodeId;
 use serde_json::Value;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -14,9 +14,10 @@ use super::messages::{REQUESTS_MAX, WatchMessage, request};
 use super::stats::{StatsWindow, node_stats};
 use super::{WatchState, frame, now_ms};
 use crate::console::Sessions;
-use crate::object_store::{EventNotice, PreferenceLists, RequestSample, RequestSampleStream};
+use crate::operations::samples::{RequestSample, RequestSampleStream};
 use crate::rest::EventFormatter;
 use crate::serve::{RequestStats, request_stats};
+use crate::server::{EventNotice, PreferenceLists};
 
 /// Interval between two batches of requests.
 const TICK: Duration = Duration::from_millis(250);
@@ -37,8 +38,9 @@ const EVENTS_PER_TICK: usize = 20;
 
 /// Runs until shutdown is requested.
 pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<Sessions>) {
-    let mut datagrams = state.objects.datagrams();
-    let mut notices = state.objects.events();
+    let node = state.backend.server.node();
+    let mut datagrams = node.map_or_else(|| stream::pending().boxed(), |node| node.datagrams());
+    let mut notices = state.backend.server.events();
     let mut signed_out = sessions.subscribe_sign_outs();
     let mut task = WatchTask::new(Arc::clone(&state), sessions);
     let mut tick: Option<(Interval, RequestSampleStream)> = None;
@@ -46,7 +48,7 @@ pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<Sessions>) {
         if task.is_wanted() {
             tick.get_or_insert_with(|| {
                 task.wake();
-                (interval(), state.objects.request_samples())
+                (interval(), state.backend.samples.stream())
             });
         } else if tick.take().is_some() {
             task.rest();
@@ -66,7 +68,7 @@ pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<Sessions>) {
                 Some(happened) => task.happened(happened),
                 None => break,
             },
-            Ok(session) = signed_out.recv() => state.objects.send_datagram(None, &WatchMessage::SignedOut(session).encode()),
+            Ok(session) = signed_out.recv() => state.send_datagram(None, &WatchMessage::SignedOut(session).encode()),
             () = state.wake.notified() => {}
             active = active => match active {
                 Active::Tick => task.tick(),
@@ -109,9 +111,9 @@ struct WatchTask {
 
 impl WatchTask {
     fn new(state: Arc<WatchState>, sessions: Arc<Sessions>) -> Self {
-        let node = state.objects.cluster().node;
+        let node = state.backend.server.view().node;
         Self {
-            ring: state.objects.preference_lists(),
+            ring: state.backend.preference_lists(),
             state,
             sessions,
             node,
@@ -161,9 +163,9 @@ impl WatchTask {
         if self.is_wanted() {
             self.events += 1;
             if self.events <= EVENTS_PER_TICK {
-                let objects = &*self.state.objects;
-                let formatter = self.formatter.get_or_insert_with(|| EventFormatter::of(objects));
-                let event = formatter.event_json(objects, &notices);
+                let backend = &self.state.backend;
+                let formatter = self.formatter.get_or_insert_with(|| EventFormatter::of(backend));
+                let event = formatter.event_json(backend, &notices);
                 self.publish_event(event);
             }
         }
@@ -193,7 +195,7 @@ impl WatchTask {
         self.publish_requests();
         if self.events > EVENTS_PER_TICK {
             let missed = EventNotice::Missed((self.events - EVENTS_PER_TICK) as u64);
-            let mut missed = EventFormatter::of(&*self.state.objects).event_json(&*self.state.objects, &missed);
+            let mut missed = EventFormatter::of(&self.state.backend).event_json(&self.state.backend, &missed);
             missed["at"] = Value::from(crate::rest::format_time(now_ms()));
             self.publish_event(missed);
         }
@@ -201,7 +203,7 @@ impl WatchTask {
         self.events = 0;
         let is_listened_to = self.state.is_listened_to();
         if is_listened_to && self.ticks.is_multiple_of(WATCHING_EVERY) {
-            self.state.objects.send_datagram(None, &WatchMessage::Watching.encode());
+            self.state.send_datagram(None, &WatchMessage::Watching.encode());
         }
         let is_due = self.ticks.is_multiple_of(STATS_EVERY);
         if is_due || self.ticks == FIRST_STATS {
@@ -230,7 +232,7 @@ impl WatchTask {
     fn publish_stats(&mut self, now: Instant) {
         let reading = request_stats();
         let (since, before) = std::mem::replace(&mut self.before, (now, reading.clone()));
-        let view = self.state.objects.cluster();
+        let view = self.state.backend.server.view();
         let window = StatsWindow {
             request_stats: &reading.since(&before),
             over: now.duration_since(since),
@@ -247,7 +249,7 @@ impl WatchTask {
     fn send_datagram(&self, message: &WatchMessage) {
         let message = message.encode();
         for watcher in self.watchers.keys() {
-            self.state.objects.send_datagram(Some(*watcher), &message);
+            self.state.send_datagram(Some(*watcher), &message);
         }
     }
 }

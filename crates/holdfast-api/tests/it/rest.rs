@@ -363,6 +363,8 @@ fn problems_say_what_to_do_and_whether_anything_changed() {
         200
     );
     server.memory.fail_reads(None);
+    // A reading of readiness is shared for a second.
+    std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(
         exchange(server.rest, b"GET /health/ready HTTP/1.1\r\nhost: x\r\n\r\n").status,
         200
@@ -434,6 +436,7 @@ fn a_repair_is_begun_and_shown_to_administrators_alone() {
         (&begun["node"]["name"], &begun["joined"]),
         (&json!("memory-1"), &json!(false))
     );
+    server.memory.pass_time(std::time::Duration::from_secs(3600));
     let shown = request(&server, "GET", "/v1/repair", &[], b"").json();
     let repair = &shown["repair"];
     assert_eq!((&repair["running"], &repair["stage"]), (&json!(false), &json!("over")));

@@ -415,6 +415,7 @@ fn multipart_uploads_are_made_listed_completed_twice_and_aborted() {
             .status,
         204
     );
+    server.memory.pass_time(std::time::Duration::from_secs(3 * 3600));
     assert_eq!(server.memory.parts_stored(), stored, "an aborted upload left its parts");
     assert_eq!(put.s3(&server).code(), "NoSuchUpload");
 }

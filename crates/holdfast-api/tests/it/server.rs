@@ -1,10 +1,9 @@
 //! API servers on free ports. Dropping one stops it.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use holdfast_api::memory::MemoryObjectStore;
 use holdfast_api::serve::{ApiConfig, Frontends, TlsReloader};
+use holdfast_api::server::MemoryNode;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -16,7 +15,7 @@ pub const TOKEN: &str = "token of the tests";
 pub struct Server {
     pub s3: SocketAddr,
     pub rest: SocketAddr,
-    pub memory: MemoryObjectStore,
+    pub memory: MemoryNode,
     pub tls: Option<TlsReloader>,
     stop: Option<oneshot::Sender<()>>,
     serving: Option<JoinHandle<()>>,
@@ -44,10 +43,8 @@ impl Server {
             .enable_all()
             .build()
             .unwrap();
-        let memory = MemoryObjectStore::with_key(KEY, SECRET);
-        let frontends = runtime
-            .block_on(Frontends::bind(config, Arc::new(memory.clone())))
-            .unwrap();
+        let memory = MemoryNode::start(KEY, SECRET);
+        let frontends = runtime.block_on(Frontends::bind(config, memory.clone())).unwrap();
         let (s3, rest, tls) = (
             frontends.s3_addresses()[0],
             frontends.rest_addresses()[0],

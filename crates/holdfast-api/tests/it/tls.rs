@@ -101,7 +101,7 @@ fn both_ports_speak_tls_and_reload_their_certificate() {
 
 #[tokio::test]
 async fn bind_errors_have_a_cause_and_advice() {
-    let objects = || Arc::new(holdfast_api::memory::MemoryObjectStore::default());
+    let objects = || holdfast_api::server::MemoryNode::start("key", "secret");
     let any = vec![SocketAddr::from(([127, 0, 0, 1], 0))];
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let config = |s3: Vec<SocketAddr>, tls: Option<TlsFiles>| ApiConfig {

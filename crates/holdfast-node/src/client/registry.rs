@@ -18,8 +18,7 @@ use holdfast_core::registry::{
     N_DEFAULT, RegistryEntry, access_key_row_key, bucket_id, bucket_row_key, default_shards, system_settings,
 };
 use holdfast_core::request::{
-    Answer, Get, List, PageEntry, Put, PutValue, ReadFault, StateChange, Upload, UploadStep, WantedBodies, WriteError,
-    WriteFault,
+    Get, List, PageEntry, Put, PutValue, ReadFault, StateChange, WantedBodies, WriteError, WriteFault,
 };
 use holdfast_core::wire::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use tracing::warn;
@@ -100,8 +99,8 @@ impl ClusterClient {
 
     /// The access key with this id, even if it is disabled.
     pub async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ReadFault> {
-        if let Some(root) = self.root_key().filter(|root| root.id == id) {
-            return Ok(Some(root));
+        if id == self.inner.root.id {
+            return Ok(Some(self.root_key()));
         }
         let lookups = &self.inner.key_lookups;
         let read = || self.clone().read_key(id.to_owned());
@@ -133,19 +132,19 @@ impl ClusterClient {
             RegistryEntry::Key(key) if key.state != KeyState::Deleted => Some(key),
             _ => None,
         });
-        Ok(self.root_key().into_iter().chain(keys).collect())
+        Ok(std::iter::once(self.root_key()).chain(keys).collect())
     }
 
     /// The root key. It is part of the cluster file and cannot be disabled.
-    fn root_key(&self) -> Option<AccessKey> {
+    fn root_key(&self) -> AccessKey {
         let root = &self.inner.root;
-        Some(AccessKey {
+        AccessKey {
             id: root.id.clone(),
             secret: root.secret.clone(),
             name: "root".into(),
             created_ms: 0,
             state: KeyState::Enabled,
-        })
+        }
     }
 
     /// Writes an access key.
@@ -234,23 +233,9 @@ impl ClusterClient {
         if !self.list(list).await?.entries.is_empty() {
             return Ok(false);
         }
-        let key = ObjectKey {
-            bucket: bucket.settings.id,
-            key: String::new(),
-        };
-        let step = UploadStep::List {
-            prefix: String::new(),
-            after: (String::new(), None),
-            count_max: 1,
-        };
-        let uploads = self
-            .upload_read(Upload {
-                settings: bucket.settings,
-                key,
-                step,
-            })
-            .await?;
-        Ok(matches!(uploads, Answer::Uploads(uploads, false) if uploads.is_empty()))
+        let uploads = self.list_uploads(bucket.settings, String::new(), (String::new(), None), 1);
+        let (uploads, more) = uploads.await?;
+        Ok(uploads.is_empty() && !more)
     }
 
     /// A row of the system bucket as a majority knows it.
@@ -403,7 +388,7 @@ mod tests {
     use async_trait::async_trait;
     use holdfast_core::bucket::key_id;
     use holdfast_core::registry::Registry;
-    use holdfast_core::request::Request;
+    use holdfast_core::request::{Answer, Request};
 
     use super::*;
     use crate::client::{ClusterClientConfig, RequestHandler};

@@ -1,21 +1,23 @@
 //! Requests by kind, each with the answer that belongs to it.
 
 use holdfast_core::bucket::BucketSettings;
-use holdfast_core::ids::RequestId;
+use holdfast_core::ids::{ObjectKey, RequestId, UploadId};
 use holdfast_core::request::{
     Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, Request, StateChange, Upload,
-    UploadStep, WriteError, WriteFault,
+    UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
 };
 use holdfast_core::wire::limit::SEARCH_BYTES_MAX;
 
 use super::ClusterClient;
-use crate::runtime::random_u128;
+use crate::random::unique_id;
 
 /// How long the cluster works on a read, in milliseconds. Shorter than the timeout of any SDK, so
 /// that the client gets a reason and not a broken connection.
 const READ_DEADLINE_MS: u32 = 20_000;
 /// How long the cluster works on a write, in milliseconds.
 const WRITE_DEADLINE_MS: u32 = 30_000;
+/// The id of every read. The core looks at an id only to recognize a retried write (rule D7).
+const READ_ID: RequestId = RequestId(0);
 
 impl ClusterClient {
     /// Carries out a request that writes. `pick` takes the expected answer.
@@ -40,7 +42,7 @@ impl ClusterClient {
 
     /// Carries out a request that reads. `pick` takes the expected answer.
     async fn read<T>(&self, what: Request, pick: impl FnOnce(Answer) -> Option<T>) -> Result<T, ReadFault> {
-        match self.handle(RequestId(0), READ_DEADLINE_MS, what).await {
+        match self.handle(READ_ID, READ_DEADLINE_MS, what).await {
             None => Err(ReadFault::Overloaded),
             Some(Answer::ReadFailed(fault)) => Err(fault),
             Some(answer) => pick(answer).ok_or(ReadFault::Damaged),
@@ -49,14 +51,7 @@ impl ClusterClient {
 
     /// Writes a version of an object.
     pub async fn put(&self, request: RequestId, put: Put) -> Result<PutOutcome, WriteError> {
-        let pick = |answer| {
-            if let Answer::Put(outcome) = answer {
-                Some(outcome)
-            } else {
-                None
-            }
-        };
-        self.write(request, Request::Put(put), pick).await
+        self.write(request, Request::Put(put), put_outcome).await
     }
 
     /// Reads the record of a key.
@@ -92,26 +87,62 @@ impl ClusterClient {
         self.read(Request::Count(settings), pick).await
     }
 
-    /// A step of a multipart upload that writes.
-    pub async fn upload_write(&self, upload: Upload) -> Result<Option<PutOutcome>, WriteError> {
-        let request = match &upload.step {
-            UploadStep::Complete { id, .. } => RequestId(id.0),
-            _ => RequestId(random_u128()),
+    /// Creates an upload, adds a part to it, or aborts it.
+    pub async fn change_upload(&self, upload: Upload) -> Result<(), WriteError> {
+        let pick = |answer| {
+            matches!(
+                answer,
+                Answer::UploadCreated | Answer::PartStored | Answer::UploadAborted
+            )
+            .then_some(())
         };
-        let pick = |answer| match answer {
-            Answer::Put(outcome) => Some(Some(outcome)),
-            Answer::UploadCreated | Answer::PartStored | Answer::UploadAborted => Some(None),
-            _ => None,
-        };
-        self.write(request, Request::Upload(upload), pick).await
+        self.write(RequestId(unique_id()), Request::Upload(upload), pick).await
     }
 
-    /// A step of a multipart upload that reads.
-    pub async fn upload_read(&self, mut upload: Upload) -> Result<Answer, ReadFault> {
-        if let UploadStep::List { prefix, after, .. } = &mut upload.step {
-            [prefix, &mut after.0].into_iter().for_each(truncate_search);
-        }
-        self.read(Request::Upload(upload), Some).await
+    /// Completes an upload. The upload's id identifies the write, so a retry is the same write.
+    pub async fn complete_upload(&self, id: UploadId, upload: Upload) -> Result<PutOutcome, WriteError> {
+        self.write(RequestId(id.0), Request::Upload(upload), put_outcome).await
+    }
+
+    /// An upload in any state, and its parts by number.
+    pub async fn read_upload(&self, upload: Upload) -> Result<(UploadInfo, Vec<UploadPart>), ReadFault> {
+        let pick = |answer| match answer {
+            Answer::Upload(info, parts) => Some((info, parts)),
+            _ => None,
+        };
+        self.read(Request::Upload(upload), pick).await
+    }
+
+    /// Open uploads in order of key and id, and whether there are more.
+    pub async fn list_uploads(
+        &self,
+        settings: BucketSettings,
+        mut prefix: String,
+        mut after: (String, Option<UploadId>),
+        count_max: u32,
+    ) -> Result<(Vec<UploadInfo>, bool), ReadFault> {
+        [&mut prefix, &mut after.0].into_iter().for_each(truncate_search);
+        let key = ObjectKey {
+            bucket: settings.id,
+            key: String::new(),
+        };
+        let step = UploadStep::List {
+            prefix,
+            after,
+            count_max,
+        };
+        let pick = |answer| match answer {
+            Answer::Uploads(uploads, more) => Some((uploads, more)),
+            _ => None,
+        };
+        self.read(Request::Upload(Upload { settings, key, step }), pick).await
+    }
+}
+
+fn put_outcome(answer: Answer) -> Option<PutOutcome> {
+    match answer {
+        Answer::Put(outcome) => Some(outcome),
+        _ => None,
     }
 }
 

@@ -5,6 +5,7 @@ mod args;
 mod join;
 
 use holdfast_api::serve::Frontends;
+use holdfast_api::server::GatewayServer;
 use holdfast_node::founding::Seeds;
 use holdfast_node::gateway::RunningGateway;
 use tokio::sync::watch;
@@ -13,7 +14,6 @@ use tracing::{info, warn};
 pub use args::GatewayArgs;
 
 use crate::allocator;
-use crate::backend::{Backend, GatewayBackend};
 use crate::config::{self, NODE_PORT, ServerConfig};
 use crate::failure::Failure;
 use crate::server::client_limits::ClientLimits;
@@ -72,8 +72,15 @@ async fn run_gateway(
     })?;
     let api = service::api_config(&config, limits, config.admin_token.clone(), admitted.root.id.clone());
     let (end_events, events_ended) = watch::channel(false);
-    let backend = GatewayBackend::new(running, &admitted, &config, events_ended);
-    let frontends = RunningFrontends::start(Frontends::bind(api, Backend::for_gateway(backend)).await?);
+    let server = GatewayServer {
+        running,
+        name: config.name.clone(),
+        cluster: admitted.cluster,
+        s3: config.s3_advertise.clone(),
+        rest: config.rest_advertise.clone(),
+        events_ended,
+    };
+    let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
     info!(
         gateway = %admitted.gateway, cluster = %admitted.cluster, s3 = config.s3_advertise, rest = config.rest_advertise,
         "ready to serve"

@@ -23,6 +23,7 @@ mod warnings;
 use std::sync::Arc;
 
 use holdfast_api::serve::{ApiConfig, Frontends};
+use holdfast_api::server::NodeServer;
 use holdfast_node::founding::{RegisteredWith, resume_registrar};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StopReason};
@@ -31,7 +32,6 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::allocator;
-use crate::backend::Backend;
 use crate::config::{LostDiskAction, ServerArgs, ServerConfig, load};
 use crate::failure::{Changes, Exit, Failure};
 use client_limits::ClientLimits;
@@ -179,8 +179,12 @@ async fn serve(
     };
     // Only shown to people. A node that cannot read it runs as well.
     let registered_with = RegisteredWith::load(data_dir.path()).ok().flatten();
-    let backend = Backend::for_node(node.clone(), config.unsafe_no_sync, registered_with);
-    let frontends = RunningFrontends::start(Frontends::bind(api, backend).await?);
+    let server = NodeServer {
+        running: node.clone(),
+        unsafe_no_sync: config.unsafe_no_sync,
+        registered_with,
+    };
+    let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
     warnings::set_metrics(config);
     info!(
         node = %node.node(), cluster = %node.identity().cluster, members = node.cluster().layout.members().len(),

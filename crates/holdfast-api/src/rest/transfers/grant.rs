@@ -2,7 +2,7 @@
 //! others.
 //!
 //! A grant allows reading one part of a given version, or sending one part of an upload. It ends in
-//! a MAC that only members can compute ([`crate::object_store::ObjectStore::grant_code`]), and
+//! a MAC that only members can compute ([`crate::server::NodeControl::grant_code`]), and
 //! expires after minutes. It contains nothing that its holder may not know. Its bytes are specified
 //! in docs/format.md, "Grants", because nodes of two versions may read each other's grants.
 //!
@@ -12,9 +12,9 @@
 use bytes::{Buf, BufMut};
 use holdfast_core::content::ManifestPart;
 use holdfast_core::ids::{ActorId, BucketId, Dot, KEY_BYTES_MAX, NodeId, PartId, Tick, UploadId};
+use holdfast_s3::checksum::hex;
 
-use crate::checksum::hex;
-use crate::object_store::ObjectStore;
+use crate::server::NodeControl;
 
 /// First byte of every grant.
 const VERSION: u8 = 1;
@@ -77,23 +77,23 @@ pub(crate) enum GrantError {
 }
 
 impl Grant {
-    /// Encodes and signs the grant. `None` if this node cannot sign grants.
-    pub(crate) fn seal(&self, objects: &dyn ObjectStore) -> Option<String> {
+    /// Encodes and signs the grant.
+    pub(crate) fn seal(&self, node: &dyn NodeControl) -> String {
         let mut bytes = self.encode();
-        let code = objects.grant_code(&bytes)?;
+        let code = node.grant_code(&bytes);
         bytes.extend_from_slice(&code);
-        Some(hex(&bytes))
+        hex(&bytes)
     }
 
     /// Decodes a grant. Checks its MAC and expiry.
-    pub(crate) fn open(objects: &dyn ObjectStore, text: &str, now_ms: u64) -> Result<Self, GrantError> {
+    pub(crate) fn open(node: &dyn NodeControl, text: &str, now_ms: u64) -> Result<Self, GrantError> {
         if text.len() > 2 * BYTES_MAX {
             return Err(GrantError::Forged);
         }
         let bytes = hex_simd::decode_to_vec(text).map_err(|_| GrantError::Forged)?;
         let split = bytes.len().checked_sub(CODE_BYTES).ok_or(GrantError::Forged)?;
         let (grant, code) = bytes.split_at(split);
-        let expected = objects.grant_code(grant).ok_or(GrantError::Forged)?;
+        let expected = node.grant_code(grant);
         // BLAKE3 hashes compare in constant time.
         if blake3::hash(code) != blake3::hash(&expected) {
             return Err(GrantError::Forged);
@@ -198,7 +198,7 @@ impl Grant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::MemoryObjectStore;
+    use crate::server::MemoryNode;
 
     fn grants() -> [Grant; 2] {
         let grant = |may| Grant {
@@ -234,29 +234,29 @@ mod tests {
 
     #[test]
     fn a_grant_decodes_until_it_expires() {
-        let objects = MemoryObjectStore::default();
+        let node = MemoryNode::start("key", "secret");
         for grant in grants() {
-            let text = grant.seal(&objects).unwrap();
-            assert_eq!(Grant::open(&objects, &text, 1_000), Ok(grant));
-            assert_eq!(Grant::open(&objects, &text, 1_001), Err(GrantError::Expired));
+            let text = grant.seal(&node);
+            assert_eq!(Grant::open(&node, &text, 1_000), Ok(grant));
+            assert_eq!(Grant::open(&node, &text, 1_001), Err(GrantError::Expired));
         }
     }
 
     #[test]
     fn a_changed_grant_is_invalid() {
-        let objects = MemoryObjectStore::default();
+        let node = MemoryNode::start("key", "secret");
         for grant in grants() {
-            let text = grant.seal(&objects).unwrap();
+            let text = grant.seal(&node);
             for at in 0..text.len() {
                 let mut other = text.clone().into_bytes();
                 other[at] = if other[at] == b'0' { b'1' } else { b'0' };
                 let other = String::from_utf8(other).unwrap();
-                assert_eq!(Grant::open(&objects, &other, 0), Err(GrantError::Forged), "{at}");
+                assert_eq!(Grant::open(&node, &other, 0), Err(GrantError::Forged), "{at}");
             }
-            assert_eq!(Grant::open(&objects, &text[2..], 0), Err(GrantError::Forged));
+            assert_eq!(Grant::open(&node, &text[2..], 0), Err(GrantError::Forged));
         }
         for text in ["", "00", "zz", &"0".repeat(1 << 20)] {
-            assert_eq!(Grant::open(&objects, text, 0), Err(GrantError::Forged));
+            assert_eq!(Grant::open(&node, text, 0), Err(GrantError::Forged));
         }
     }
 

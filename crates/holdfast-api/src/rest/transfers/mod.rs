@@ -8,13 +8,12 @@ mod grant;
 pub(super) mod part;
 pub(super) mod plan;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
-use crate::object_store::ObjectStore;
+use crate::clock::now_ms;
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 pub(super) use grant::Grant;
 use grant::GrantError;
@@ -23,7 +22,7 @@ use grant::GrantError;
 pub(super) const PATH: &str = "/v1/transfers/";
 
 /// The grant in a request.
-pub(super) fn grant_of(objects: &dyn ObjectStore, request: &Parts) -> ApiResult<Grant> {
+pub(super) fn grant_of(backend: &Backend, request: &Parts) -> ApiResult<Grant> {
     let text = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let Some(text) = text.and_then(|text| text.strip_prefix("Grant ")) else {
         return Err(Problem::new(
@@ -33,7 +32,9 @@ pub(super) fn grant_of(objects: &dyn ObjectStore, request: &Parts) -> ApiResult<
             "send `Authorization: Grant <grant>`, with a grant from GET or POST /v1/buckets/{bucket}/transfers/{key}",
         ));
     };
-    Grant::open(objects, text.trim(), now_ms()).map_err(|void| match void {
+    let node = backend.server.node().ok_or(GrantError::Forged);
+    let grant = node.and_then(|node| Grant::open(node, text.trim(), now_ms()));
+    grant.map_err(|void| match void {
         GrantError::Forged => denied("the grant is not valid in this cluster"),
         GrantError::Expired => Problem::new(
             StatusCode::FORBIDDEN,
@@ -52,9 +53,4 @@ fn denied(why: &str) -> Problem {
         why,
         "request a grant for this operation, and send it unchanged",
     )
-}
-
-fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }

@@ -3,11 +3,13 @@
 //! A node that does not store the part reads it from other nodes, so a client can ask any node. A
 //! part that is sent needs a checksum, and is added to its upload before the response.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use holdfast_core::content::StoredBody;
-use holdfast_core::request::{StateChange, UploadPart, WriteError, WriteFault};
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::multipart::UploadName;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, StatusCode};
 use serde::Serialize;
@@ -18,15 +20,11 @@ use super::super::object::cut;
 use super::super::problem_responses::{
     AnyConflict, BadRequest, BodyFaults, NoSuchPart, NotGranted, ReadFaults, WriteFaults,
 };
-use super::super::upload::content_length;
+use super::super::upload::incoming;
 use super::super::{App, RestState};
 use super::denied;
 use super::grant::{Grant, GrantedOperation};
-use crate::ingest::{self, IngestOptions};
-use crate::object_store::{BodyPurpose, BucketRef};
-use crate::object_validation::{declared_checksum, verify_digests};
 use crate::problem::{ApiResult, Problem, ProblemJson};
-use crate::response_body::ResponseBody;
 
 type Granted = axum::Extension<Grant>;
 
@@ -59,8 +57,8 @@ pub(in super::super) struct PartTaken {
     chosen: bool,
 }
 
-async fn bucket_of(app: &RestState, grant: &Grant) -> ApiResult<BucketRef> {
-    let bucket = app.bucket(&grant.bucket).await?;
+async fn bucket_of(app: &RestState, grant: &Grant) -> ApiResult<Arc<Bucket>> {
+    let bucket = app.backend.bucket(&grant.bucket).await?;
     if bucket.settings.id != grant.bucket_id {
         return Err(Problem::no_such_bucket(&grant.bucket));
     }
@@ -94,11 +92,11 @@ pub(in super::super) async fn read(
     let mut response_headers = HeaderMap::with_capacity(4);
     let kind = HeaderValue::from_static("application/octet-stream");
     response_headers.insert(header::CONTENT_TYPE, kind);
-    let (status, range) = cut(&headers, &mut response_headers, part.size)?;
-    let length = range.end - range.start;
-    let body = app.objects.read_part(&bucket, part, range);
-    let body = ResponseBody::begin(body, length).await;
-    let body = body.map_err(|fault| Problem::read_failed(&fault))?;
+    // A part has neither ETag nor date, so no `If-Range` matches.
+    let range =
+        holdfast_s3::headers::value(&headers, header::RANGE).filter(|_| !headers.contains_key(header::IF_RANGE));
+    let (status, range) = cut(range.as_deref(), &mut response_headers, part.size)?;
+    let body = app.backend.object(&bucket, &grant.key).read_part(part, range).await?;
     Ok((status, response_headers, Body::new(body)).into_response())
 }
 
@@ -133,73 +131,35 @@ pub(in super::super) async fn write(
         return Err(denied("the grant permits reading a part, not sending one"));
     };
     let (head, body) = request.into_parts();
-    let length = content_length(&head.headers)?.ok_or_else(no_length)?;
+    let mut body = incoming(&head.headers, body)?;
+    let length = body.length.ok_or_else(no_length)?;
     if length > bytes_max {
         return Err(denied("the part is larger than the grant permits"));
     }
-    let Some((algorithm, _)) = declared_checksum(&head.headers)? else {
+    let Some(checksum) = body.declared.checksum.clone() else {
         return Err(Problem::bad_request(
             "the part has no checksum",
             "send x-amz-checksum-crc64nvme or another S3 checksum",
         ));
     };
-    let me = app.objects.cluster().node;
+    let me = app.backend.server.view().node;
     let is_chosen = receiver == me;
-    let mut writer = app
-        .objects
-        .write_body(&bucket, &grant.key, BodyPurpose::Part { upload });
-    if is_chosen {
-        writer.prefer_local(length);
-    }
-    let plan = IngestOptions {
-        length: Some(length),
-        bytes_max,
-        checksum: Some(algorithm),
-        idle_timeout: app.body_idle_timeout,
+    body.prefer_local = is_chosen;
+    let upload = UploadName {
+        id: upload.0,
+        checksum: None,
     };
-    let received = ingest::receive_body(body.into_data_stream(), writer, plan).await;
-    let mut received = received.map_err(|error| Problem::ingest_failed(&error))?;
-    verify_digests(&head.headers, &received)?;
-    let (etag, checksum) = (received.etag(), received.checksum.take().unwrap_or_default());
-    let body = received.store().await.map_err(|error| Problem::write_failed(&error))?;
-    let part = UploadPart {
-        checksums: vec![(algorithm.header().to_owned(), checksum.clone())],
-        ..named(number, &etag, body).ok_or_else(|| Problem::write_failed(&NOT_A_PART))?
-    };
-    let put = app.objects.put_part(&bucket, &grant.key, upload, part).await;
-    put.map_err(|error| Problem::write_failed(&error))?;
+    let object = app.backend.object(&bucket, &grant.key);
+    let etag = object.put_part(upload, number, body).await?.etag;
     Ok(SortedJson(PartTaken {
         status: Success::Success,
         part: number,
         bytes: length,
         etag,
         checksum,
-        node: NodeNames::of(&*app.objects).node(me),
+        node: NodeNames::of(&app.backend).node(me),
         chosen: is_chosen,
     }))
-}
-
-/// Unreachable: the ingest of a part always returns a part.
-const NOT_A_PART: WriteError = WriteError {
-    state: StateChange::Unchanged,
-    fault: WriteFault::Damaged,
-};
-
-/// The part as the upload lists it.
-fn named(number: u16, etag: &str, body: StoredBody) -> Option<UploadPart> {
-    let StoredBody::Chunked { mut manifest, .. } = body else {
-        return None;
-    };
-    let stored = manifest.parts.pop().filter(|_| manifest.parts.is_empty())?;
-    Some(UploadPart {
-        number,
-        part: stored.id,
-        size: stored.size,
-        chunk_bytes: stored.chunk_bytes,
-        etag: etag.to_owned(),
-        checksums: Vec::new(),
-        modified_ms: 0,
-    })
 }
 
 fn no_length() -> Problem {

@@ -7,9 +7,13 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State;
+use holdfast_core::bucket::Bucket;
 use holdfast_core::content::{Manifest, ManifestPart};
 use holdfast_core::ids::{ChunkId, Dot, NodeId, PartId, UploadId};
 use holdfast_core::request::WantedBodies;
+use holdfast_node::random::random_u128;
+use holdfast_s3::checksum::Algorithm;
+use holdfast_s3::limits::{BODY_BYTES_MAX, PART_NUMBER_MAX};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -20,13 +24,11 @@ use super::super::query::Query;
 use super::super::upload::Target;
 use super::super::uploads;
 use super::grant::{Grant, GrantedOperation};
-use super::now_ms;
 use crate::authentication::Caller;
-use crate::checksum::Algorithm;
-use crate::limits::{BODY_BYTES_MAX, PART_NUMBER_MAX};
-use crate::object_store::{BucketRef, ClusterView, GetObject, ObjectStore};
+use crate::clock::now_ms;
+use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
-use crate::request_id::random_u128;
+use crate::server::{ClusterView, NodeControl};
 
 /// Default and maximum lifetime of a grant, in seconds.
 const EXPIRES_S_MAX: u64 = 600;
@@ -202,8 +204,8 @@ impl<'a> NodeTable<'a> {
 
 /// What all grants of one response share.
 struct GrantIssuer<'a> {
-    objects: &'a dyn ObjectStore,
-    bucket: &'a BucketRef,
+    backend: &'a Backend,
+    bucket: &'a Bucket,
     key: &'a str,
     principal: &'a str,
     expires_ms: u64,
@@ -219,9 +221,11 @@ impl GrantIssuer<'_> {
             key: self.key.to_owned(),
             may,
         };
-        grant
-            .seal(self.objects)
-            .ok_or_else(|| Problem::not_implemented("direct transfer through this node"))
+        Ok(grant.seal(self.node()?))
+    }
+
+    fn node(&self) -> ApiResult<&dyn NodeControl> {
+        self.backend.require_node("direct transfers")
     }
 }
 
@@ -247,22 +251,13 @@ pub(in super::super) async fn read(
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
-    let bucket = app.bucket(&bucket).await?;
-    let get = GetObject {
-        r: None,
-        bodies: WantedBodies::Newest,
-    };
-    let got = app.objects.get(&bucket, &key, get).await;
-    let got = got.map_err(|fault| Problem::read_failed(&fault))?;
-    let Some(version) = got.record.visible() else {
-        return Err(Problem::no_such_object(&key));
-    };
-    let row = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
-    let manifest = row.and_then(|(_, row)| app.objects.manifest(version.content.body, row));
-    let view = app.objects.cluster();
+    let bucket = app.backend.bucket(&bucket).await?;
+    let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
+    let (version, manifest) = (&found.version, found.manifest()?);
+    let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {
-        objects: &*app.objects,
+        backend: &app.backend,
         bucket: &bucket,
         key: &key,
         principal: &caller.principal,
@@ -280,7 +275,7 @@ pub(in super::super) async fn read(
         size: version.content.size,
         modified: time(version.dot.tick.millis()),
         headers: version.content.headers.iter().cloned().collect(),
-        siblings: got.record.sibling_count(),
+        siblings: found.siblings,
         direct: manifest.is_some(),
         nodes: nodes.to_json(),
         parts: page.parts,
@@ -303,6 +298,7 @@ fn page(
     manifest: &Manifest,
     from: u64,
 ) -> ApiResult<ReadPage> {
+    let node = granting.node()?;
     let mut page = ReadPage::default();
     let (mut offset, mut chunks) = (0, 0);
     for part in &manifest.parts {
@@ -319,7 +315,7 @@ fn page(
         let homes: Vec<Vec<usize>> = (0..u32::try_from(count).unwrap_or(u32::MAX))
             .map(|index| {
                 let chunk = ChunkId { part: part.id, index };
-                let homes = granting.objects.chunk_homes(granting.bucket, chunk);
+                let homes = node.chunk_homes(granting.bucket, chunk);
                 homes.into_iter().map(|home| nodes.at(home)).collect()
             })
             .collect();
@@ -374,11 +370,11 @@ pub(in super::super) async fn write(
             "request 1 to 64 parts, numbered 1 to 10000, of 1 byte to 5 GiB",
         ));
     }
-    let bucket = app.bucket(&bucket).await?;
-    let view = app.objects.cluster();
+    let bucket = app.backend.bucket(&bucket).await?;
+    let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {
-        objects: &*app.objects,
+        backend: &app.backend,
         bucket: &bucket,
         key: &key,
         principal: &caller.principal,
@@ -387,7 +383,7 @@ pub(in super::super) async fn write(
     let mut parts = Vec::with_capacity(usize::from(count));
     let mut taken = BTreeMap::new();
     for number in (options.part..).take(usize::from(count)) {
-        let receiver = receiver(&*app.objects, &bucket, &view, &taken);
+        let receiver = receiver(granting.node()?, &bucket, &view, &taken);
         *taken.entry(receiver).or_insert(0) += 1;
         let grant = granting.seal(GrantedOperation::Write {
             upload,
@@ -414,16 +410,11 @@ pub(in super::super) async fn write(
 /// Chooses a receiver for a part: among the replicas of a random position, the node with the fewest
 /// parts so far. A purely random choice would sometimes send a file of few parts to one or two
 /// nodes.
-fn receiver(
-    objects: &dyn ObjectStore,
-    bucket: &BucketRef,
-    view: &ClusterView,
-    taken: &BTreeMap<NodeId, usize>,
-) -> NodeId {
+fn receiver(node: &dyn NodeControl, bucket: &Bucket, view: &ClusterView, taken: &BTreeMap<NodeId, usize>) -> NodeId {
     let is_up = |node: &NodeId| view.members.iter().any(|member| member.id == *node && member.up);
     let drawn = (0..RECEIVER_DRAWS).find_map(|_| {
         let part = PartId(random_u128());
-        let homes = objects.chunk_homes(bucket, ChunkId { part, index: 0 });
+        let homes = node.chunk_homes(bucket, ChunkId { part, index: 0 });
         let up = homes.into_iter().filter(is_up);
         up.min_by_key(|home| taken.get(home).copied().unwrap_or(0))
     });

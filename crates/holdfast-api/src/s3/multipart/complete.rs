@@ -17,7 +17,7 @@ use crate::checksum::hex;
 use crate::checksum::{ALGORITHMS, Algorithm, combine, composite};
 use crate::limits::{OBJECT_BYTES_MAX, PART_BYTES_MIN};
 use crate::object_headers;
-use crate::object_store::{BucketRef, CompleteUpload};
+use crate::s3::adapter::{BucketRef, CompleteUpload};
 
 pub(in crate::s3) async fn complete(
     s3: &S3Handlers,

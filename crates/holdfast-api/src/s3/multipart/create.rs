@@ -6,7 +6,7 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use super::super::{S3Handlers, errors, principal, unsupported_headers};
 use super::{ALGORITHM_HEADER, ChecksumChoice, S3UploadId, TYPE_HEADER};
 use crate::object_headers;
-use crate::object_store::NewUpload;
+use crate::s3::adapter::NewUpload;
 
 pub(in crate::s3) async fn create(
     s3: &S3Handlers,

@@ -13,7 +13,7 @@ use super::super::list::url_encode;
 use super::super::{S3Handlers, errors, timestamp, unsupported_headers};
 use super::{ChecksumChoice, S3UploadId};
 use crate::limits::PAGE_ENTRIES_MAX;
-use crate::object_store::{BucketRef, ListUploads};
+use crate::s3::adapter::{BucketRef, ListUploads};
 
 pub(in crate::s3) async fn list_uploads(
     s3: &S3Handlers,

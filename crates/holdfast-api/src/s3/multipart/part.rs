@@ -16,9 +16,9 @@ use super::super::put_object::body_length;
 use super::super::{S3Handlers, errors, timestamp, unsupported_headers};
 use super::{S3UploadId, part_number};
 use crate::checksum::Algorithm;
-use crate::ingest::{self, IngestOptions, ReceivedBody};
 use crate::limits::BODY_BYTES_MAX;
-use crate::object_store::{BodyPurpose, BucketRef};
+use crate::s3::adapter::{self as ingest, IngestOptions, ReceivedBody};
+use crate::s3::adapter::{BodyPurpose, BucketRef};
 
 pub(in crate::s3) async fn upload_part(
     s3: &S3Handlers,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_api::memory::NODE;
+use holdfast_api::server::MemoryNode;
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::ids::{BucketId, ObjectKey};
 use holdfast_proto::v1::{self, event::What, lookup_request::To};
@@ -35,13 +35,12 @@ fn the_cluster_is_shown_and_keys_are_located() {
     });
 }
 
-/// An in-memory cluster has no ring, but requests are still validated.
 #[test]
 fn a_lookup_wants_a_position_or_a_key() {
     let server = Server::start();
     with_clients(&server, async |mut clients: Clients| {
-        let none = clients.cluster.chord(v1::ChordRequest {}).await.unwrap_err();
-        assert_eq!(none.code(), Code::Unimplemented);
+        let table = clients.cluster.chord(v1::ChordRequest {}).await.unwrap().into_inner();
+        assert_eq!(table.node.unwrap().name, "memory-1");
         let lookup = |to| v1::LookupRequest { to };
         for to in [None, Some(To::Position("nowhere".to_owned()))] {
             let refused = clients.cluster.lookup(lookup(to)).await.unwrap_err();
@@ -66,7 +65,7 @@ fn events_come_as_they_happen_until_the_node_stops() {
         move || listen(rest, &heard)
     });
     hears.recv().unwrap();
-    memory.publish(&ClusterEvent::MemberDown(NODE));
+    memory.publish(&ClusterEvent::MemberDown(MemoryNode::ID));
     let of = ObjectKey {
         bucket: BucketId(1),
         key: "k".to_owned(),

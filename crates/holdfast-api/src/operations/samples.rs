@@ -3,14 +3,15 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use futures_util::stream;
-use holdfast_api::object_store::{RequestSample, RequestSampleStream, SampledOperation};
+use futures_core::stream::BoxStream;
 use holdfast_core::bucket::Bucket;
+use holdfast_core::ids::{NodeId, Position};
+use holdfast_core::place::{shard_of, shard_position};
 use holdfast_core::request::{GetOutcome, PutOutcome};
-use holdfast_node::runtime::RunningNode;
 use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
+
+use crate::server::lossy_stream;
 
 /// Samples kept for a slow watcher.
 const BUFFERED_MAX: usize = 64;
@@ -18,7 +19,41 @@ const BUFFERED_MAX: usize = 64;
 const PER_SLOT: u64 = 5;
 const SLOT_MS: u64 = 250;
 
-pub(super) struct RequestSamples {
+/// A sample of the answered requests.
+pub(crate) type RequestSampleStream = BoxStream<'static, RequestSample>;
+
+/// The operation of a sampled request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SampledOperation {
+    Put,
+    Get,
+    Delete,
+}
+
+/// A sampled request and its way through the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct RequestSample {
+    pub(crate) verb: SampledOperation,
+    /// Name of the bucket.
+    pub(crate) bucket: String,
+    pub(crate) key: String,
+    /// The ring position of the key.
+    pub(crate) position: Position,
+    /// The node that coordinated the request.
+    pub(crate) coordinator: NodeId,
+    /// The homes of the key, in order of preference.
+    pub(crate) homes: Vec<NodeId>,
+    /// Nodes that had written or answered when the client got its response.
+    pub(crate) answered: Vec<NodeId>,
+    /// Homes that could not be reached.
+    pub(crate) down: Vec<NodeId>,
+    /// Homes whose write another node holds as a hint: the home, then that node.
+    pub(crate) hinted: Vec<(NodeId, NodeId)>,
+    /// Duration in microseconds.
+    pub(crate) took_us: u64,
+}
+
+pub(crate) struct RequestSamples {
     sender: broadcast::Sender<RequestSample>,
     started: Instant,
     /// The number of the present time slot.
@@ -52,7 +87,7 @@ impl RequestSamples {
 
     pub(super) fn record_write(
         &self,
-        node: &RunningNode,
+
         started: Instant,
         operation: SampledOperation,
         at: (&Bucket, &str),
@@ -62,7 +97,7 @@ impl RequestSamples {
             verb: operation,
             bucket: at.0.name.clone(),
             key: at.1.to_owned(),
-            partition: node.locate(&at.0.settings, at.1).partition.0,
+            position: position(at),
             coordinator: outcome.coordinator,
             homes: outcome.preference_list.clone(),
             answered: outcome.written.clone(),
@@ -72,12 +107,12 @@ impl RequestSamples {
         });
     }
 
-    pub(super) fn record_read(&self, node: &RunningNode, started: Instant, at: (&Bucket, &str), got: &GetOutcome) {
+    pub(super) fn record_read(&self, started: Instant, at: (&Bucket, &str), got: &GetOutcome) {
         self.publish(RequestSample {
             verb: SampledOperation::Get,
             bucket: at.0.name.clone(),
             key: at.1.to_owned(),
-            partition: node.locate(&at.0.settings, at.1).partition.0,
+            position: position(at),
             coordinator: got.coordinator,
             homes: got.preference_list.clone(),
             answered: got.clocks.iter().map(|(node, _)| *node).collect(),
@@ -92,18 +127,14 @@ impl RequestSamples {
         let _ = self.sender.send(sample);
     }
 
-    pub(super) fn stream(&self) -> RequestSampleStream {
-        let next = |mut samples: broadcast::Receiver<RequestSample>| async {
-            loop {
-                match samples.recv().await {
-                    Ok(sample) => return Some((sample, samples)),
-                    Err(RecvError::Lagged(_)) => {}
-                    Err(RecvError::Closed) => return None,
-                }
-            }
-        };
-        Box::pin(stream::unfold(self.sender.subscribe(), next))
+    pub(crate) fn stream(&self) -> RequestSampleStream {
+        lossy_stream(self.sender.subscribe())
     }
+}
+
+fn position((bucket, key): (&Bucket, &str)) -> Position {
+    let settings = bucket.settings;
+    shard_position(settings.id, shard_of(key, settings.shards), settings.shards)
 }
 
 #[cfg(test)]

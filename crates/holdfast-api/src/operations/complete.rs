@@ -1,0 +1,152 @@
+//! Completes a multipart upload: checks the chosen parts, computes the object's ETag and checksum,
+//! and writes the object.
+
+use holdfast_core::content::{Manifest, ManifestPart};
+use holdfast_core::ids::UploadId;
+use holdfast_core::request::{PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies};
+use holdfast_s3::checksum::{Checksum, ChecksumType, UploadChecksum};
+use holdfast_s3::limits::PART_BYTES_MIN;
+use holdfast_s3::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
+use holdfast_s3::object_headers;
+
+use super::samples::SampledOperation;
+use super::{BackendResult, ObjectRef, OperationError};
+
+/// The object that an upload has become.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CompletedObject {
+    pub etag: String,
+    pub checksum: Option<Checksum>,
+}
+
+impl ObjectRef<'_> {
+    /// Makes the object of the chosen parts, if all that the client says of it is true. A repeated
+    /// completion succeeds while that object exists, because the first response may have been lost.
+    pub async fn complete_upload(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
+        let (upload, parts) = self.read_upload(id).await?;
+        match upload.state {
+            UploadState::Open => {}
+            UploadState::Completed => return self.completed_before(completion).await,
+            UploadState::Aborted => return Err(OperationError::NoSuchUpload),
+        }
+        let parts = choose(parts, &completion.parts)?;
+        let checksum = checksum_of(&upload, &parts)?;
+        check_claims(completion, parts.iter().map(|part| part.size).sum(), checksum.as_ref())?;
+        let etag = self.write_parts(upload, parts, checksum.as_ref()).await?.etag;
+        Ok(CompletedObject { etag, checksum })
+    }
+
+    /// Completes an open upload for a client that says nothing of the whole object. No chosen parts
+    /// means all parts. The object gets the upload's checksum if every part has it.
+    pub async fn join_parts(self, id: UploadId, chosen: &[CompletedPart]) -> BackendResult<PutOutcome> {
+        let (upload, mut parts) = self.read_upload(id).await?;
+        if upload.state != UploadState::Open {
+            return Err(OperationError::NoSuchUpload);
+        }
+        if !chosen.is_empty() {
+            parts = choose(parts, chosen)?;
+        }
+        let checksum = checksum_of(&upload, &parts).unwrap_or(None);
+        self.write_parts(upload, parts, checksum.as_ref()).await
+    }
+
+    async fn write_parts(
+        self,
+        upload: UploadInfo,
+        parts: Vec<UploadPart>,
+        checksum: Option<&Checksum>,
+    ) -> BackendResult<PutOutcome> {
+        let (_, all_but_last) = parts.split_last().ok_or(OperationError::NoParts)?;
+        if let Some(&UploadPart { number, size, .. }) = all_but_last.iter().find(|part| part.size < PART_BYTES_MIN) {
+            return Err(OperationError::PartTooSmall { number, size });
+        }
+        let UploadInfo { id, mut headers, .. } = upload;
+        headers.retain(|(name, _)| !object_headers::is_internal(name));
+        if let Some(checksum) = checksum {
+            checksum.store(&mut headers);
+            headers = object_headers::sort_and_check(headers).map_err(OperationError::Invalid)?;
+        }
+        let etag = etag_of_parts(parts.iter().map(|part| part.etag.as_str())).ok_or(ReadFault::Damaged)?;
+        let parts = parts.into_iter().map(|part| ManifestPart {
+            id: part.part,
+            number: part.number,
+            size: part.size,
+            chunk_bytes: part.chunk_bytes,
+            checksums: part.checksums,
+        });
+        let manifest = Manifest { parts: parts.collect() };
+        let request = self.upload(UploadStep::Complete {
+            id,
+            etag,
+            headers,
+            manifest,
+        });
+        let samples = &self.backend.samples;
+        let sample = samples.begin();
+        let outcome = self.backend.client.complete_upload(id, request).await?;
+        if let Some(started) = sample {
+            samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
+        }
+        Ok(outcome)
+    }
+
+    async fn completed_before(self, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
+        let etag = etag_of_parts(completion.parts.iter().map(|part| part.etag.as_str()));
+        let got = self.record(None, WantedBodies::None).await?;
+        match (got.record.visible(), etag) {
+            (Some(version), Some(etag)) if version.content.etag == etag => {
+                let checksum = Checksum::stored(&version.content.headers);
+                check_claims(completion, version.content.size, checksum.as_ref())?;
+                Ok(CompletedObject { etag, checksum })
+            }
+            _ => Err(OperationError::NoSuchUpload),
+        }
+    }
+}
+
+/// The chosen ones among the uploaded parts, which are sorted by number.
+fn choose(uploaded: Vec<UploadPart>, chosen: &[CompletedPart]) -> BackendResult<Vec<UploadPart>> {
+    if !chosen.is_sorted_by(|before, after| before.number < after.number) {
+        return Err(OperationError::PartOrder);
+    }
+    let mut uploaded = uploaded.into_iter();
+    let find = |wanted: &CompletedPart| {
+        let part = uploaded.find(|part| part.number == wanted.number).filter(|part| {
+            let stored = Checksum::stored(&part.checksums);
+            part.etag == wanted.etag && wanted.checksums.iter().all(|given| Some(given) == stored.as_ref())
+        });
+        part.ok_or(OperationError::InvalidPart { number: wanted.number })
+    };
+    chosen.iter().map(find).collect()
+}
+
+fn checksum_of(upload: &UploadInfo, parts: &[UploadPart]) -> BackendResult<Option<Checksum>> {
+    let Some(chosen) = UploadChecksum::stored(&upload.headers) else {
+        return Ok(None);
+    };
+    let mut values = Vec::with_capacity(parts.len());
+    for part in parts {
+        let value = object_headers::get(&part.checksums, chosen.algorithm.header());
+        let value = value.ok_or(OperationError::PartWithoutChecksum { number: part.number })?;
+        values.push((value, part.size));
+    }
+    Ok(Some(chosen.of_parts(&values).ok_or(ReadFault::Damaged)?))
+}
+
+/// Compares the object with what the client says of it.
+fn check_claims(claims: &UploadCompletion, size: u64, checksum: Option<&Checksum>) -> BackendResult<()> {
+    if claims.size.is_some_and(|given| given != size) {
+        return Err(OperationError::WrongObjectSize { size });
+    }
+    let kind = checksum.map(|ours| ChecksumType::of(&ours.value));
+    if let Some(given) = claims.checksum_type.filter(|given| Some(*given) != kind) {
+        return Err(OperationError::OtherChecksumType(given));
+    }
+    let Some(given) = &claims.checksum else { return Ok(()) };
+    match checksum.filter(|ours| ours.algorithm == given.algorithm) {
+        None => Err(OperationError::OtherAlgorithm(given.algorithm)),
+        // Clients may omit the number of parts of a composite value.
+        Some(ours) if ours == given || ours.value.split('-').next() == Some(&given.value) => Ok(()),
+        Some(_) => Err(OperationError::WrongObjectChecksum(given.algorithm)),
+    }
+}

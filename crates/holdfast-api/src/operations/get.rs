@@ -1,0 +1,131 @@
+//! Reads an object: its record, the version to return, and the bytes of that version.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use holdfast_core::bucket::Conflict;
+use holdfast_core::content::{BodyForm, Manifest, ManifestPart};
+use holdfast_core::ids::Dot;
+use holdfast_core::record::Version;
+use holdfast_core::request::{Get, GetOutcome, ReadFault, WantedBodies};
+use holdfast_core::wire::rows::decode_manifest;
+use holdfast_node::client::BodyReader;
+
+use super::{BackendResult, ObjectRef, OperationError};
+use crate::response_body::ResponseBody;
+
+/// One version of an object.
+#[derive(Clone, Debug)]
+pub struct FoundObject {
+    pub version: Version,
+    /// Number of concurrent versions (rule Q3).
+    pub siblings: usize,
+    /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
+    row: Bytes,
+}
+
+/// What a client that knows of siblings gets.
+#[derive(Debug)]
+pub enum ChosenVersion {
+    Found(FoundObject),
+    /// The bucket keeps siblings and the key has several, so the client must name one.
+    Siblings,
+    Missing,
+}
+
+impl ObjectRef<'_> {
+    /// Reads the record from `r` homes, or from the bucket's R. An unknown key has no versions.
+    pub async fn record(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        let (settings, key) = (self.bucket.settings, self.object_key());
+        let sample = self.backend.samples.begin();
+        let got = self
+            .backend
+            .client
+            .get(Get {
+                settings,
+                key,
+                r,
+                bodies,
+            })
+            .await?;
+        if let Some(started) = sample {
+            self.backend.samples.record_read(started, (self.bucket, self.key), &got);
+        }
+        Ok(got)
+    }
+
+    /// Reads the newest version. Its body and its parts need [`WantedBodies::Newest`].
+    pub async fn get(self, bodies: WantedBodies) -> BackendResult<FoundObject> {
+        let got = self.record(None, bodies).await?;
+        let found = got.record.visible().map(|version| FoundObject::new(&got, version));
+        found.ok_or_else(|| OperationError::NoSuchKey(self.key.to_owned()))
+    }
+
+    /// Reads the record, and chooses the version with the dot `sibling` or else the newest.
+    pub async fn get_sibling(
+        self,
+        sibling: Option<Dot>,
+        r: Option<u8>,
+        with_body: bool,
+    ) -> BackendResult<(GetOutcome, ChosenVersion)> {
+        let bodies = match sibling {
+            _ if !with_body => WantedBodies::None,
+            None => WantedBodies::Newest,
+            Some(_) => WantedBodies::All,
+        };
+        let got = self.record(r, bodies).await?;
+        let version = match sibling {
+            None if self.bucket.conflict == Conflict::Siblings && got.record.sibling_count() > 1 => {
+                return Ok((got, ChosenVersion::Siblings));
+            }
+            None => got.record.visible(),
+            Some(dot) => got.record.find(dot).filter(|version| !version.content.is_deletion()),
+        };
+        let found = version.map(|version| FoundObject::new(&got, version));
+        Ok((got, found.map_or(ChosenVersion::Missing, ChosenVersion::Found)))
+    }
+
+    /// Streams `range` of a version's body. Every byte has passed its checksum.
+    pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
+        let (form, length) = (found.version.content.body, range.end - range.start);
+        let reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, range);
+        Ok(ResponseBody::begin(reader, length).await?)
+    }
+
+    /// Streams `range` of one part without reading the record, for a direct transfer.
+    pub async fn read_part(self, part: ManifestPart, range: Range<u64>) -> BackendResult<ResponseBody> {
+        let length = range.end - range.start;
+        let reader = BodyReader::part(&self.backend.client, self.bucket.settings, part, range);
+        Ok(ResponseBody::begin(reader, length).await?)
+    }
+}
+
+impl FoundObject {
+    fn new(got: &GetOutcome, version: &Version) -> Self {
+        let row = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
+        Self {
+            version: version.clone(),
+            siblings: got.record.sibling_count(),
+            row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// When the version was written, in Unix milliseconds.
+    #[must_use]
+    pub fn modified_ms(&self) -> u64 {
+        self.version.dot.tick.millis()
+    }
+
+    /// Where the chunks of the body are. `None` for a body without chunks.
+    pub fn manifest(&self) -> BackendResult<Option<Manifest>> {
+        let has_chunks = matches!(self.version.content.body, BodyForm::Manifest { .. });
+        let manifest = has_chunks.then(|| decode_manifest(&self.row)).transpose();
+        manifest.map_err(|_| ReadFault::Damaged.into())
+    }
+
+    /// The parts of a multipart object. `None` for an object that was put in one piece.
+    pub fn parts(&self) -> BackendResult<Option<Vec<ManifestPart>>> {
+        let manifest = self.manifest()?.filter(|_| self.version.content.etag.contains('-'));
+        Ok(manifest.map(|manifest| manifest.parts))
+    }
+}

@@ -1,0 +1,125 @@
+//! The operations on objects, each written once. S3, REST and gRPC parse a request, call one of
+//! them, and print its result.
+//!
+//! Operations on one key are methods of [`ObjectRef`]. Those on a bucket are methods of
+//! [`Backend`]. All of them reach the cluster through its [`ClusterClient`], on a node as on a
+//! gateway.
+//!
+//! An operation that takes a body returns the error type of the body's stream. So a front end gets
+//! its own errors back unchanged, and converts an [`OperationError`] with `From`.
+
+mod complete;
+mod copy;
+mod delete;
+mod error;
+mod get;
+mod list;
+mod multipart;
+mod put;
+pub(crate) mod samples;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_core::bucket::Bucket;
+use holdfast_core::context::Context;
+use holdfast_core::ids::{BucketId, ObjectKey};
+use holdfast_node::client::ClusterClient;
+
+pub use complete::CompletedObject;
+pub use copy::{CopyOptions, SourceObject};
+pub use error::{BackendResult, OperationError};
+pub use get::{ChosenVersion, FoundObject};
+pub use list::{ListUploads, UploadPage};
+pub use multipart::PartPage;
+pub use put::{CommittedObject, WriteOptions};
+
+use crate::server::{NotReady, PreferenceLists, Server, SharedReadiness};
+use samples::RequestSamples;
+
+/// What the front ends of one server share.
+pub struct Backend {
+    pub client: ClusterClient,
+    pub server: Box<dyn Server>,
+    /// How long a client may pause while it sends a body.
+    pub body_idle_timeout: Duration,
+    pub(crate) samples: RequestSamples,
+    readiness: SharedReadiness,
+}
+
+impl Backend {
+    #[must_use]
+    pub fn new(server: impl Server, body_idle_timeout: Duration) -> Self {
+        Self {
+            client: server.client().clone(),
+            server: Box::new(server),
+            body_idle_timeout,
+            samples: RequestSamples::new(),
+            readiness: SharedReadiness::default(),
+        }
+    }
+
+    /// The bucket of this name, with its current settings.
+    pub async fn bucket(&self, name: &str) -> BackendResult<Arc<Bucket>> {
+        let bucket = self.client.bucket(name).await?;
+        bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
+    }
+
+    /// The object with this key, which the caller has validated. It need not exist.
+    #[must_use]
+    pub const fn object<'a>(&'a self, bucket: &'a Bucket, key: &'a str) -> ObjectRef<'a> {
+        ObjectRef {
+            backend: self,
+            bucket,
+            key,
+        }
+    }
+
+    /// The name of the bucket with this id, if this server knows it.
+    pub(crate) fn bucket_name(&self, id: BucketId) -> Option<String> {
+        Some(self.client.registry().bucket_by_id(id)?.name.clone())
+    }
+
+    /// `None` on a gateway, which does not know the layout.
+    pub(crate) fn preference_lists(&self) -> Option<PreferenceLists> {
+        Some(PreferenceLists::of(self.server.node()?.layout()))
+    }
+
+    /// Whether the server could serve requests at most a second ago.
+    pub(crate) fn ready(&self) -> Result<(), NotReady> {
+        self.readiness.get(|| self.server.ready())
+    }
+}
+
+/// The object that a request is about.
+#[derive(Clone, Copy)]
+pub struct ObjectRef<'a> {
+    pub backend: &'a Backend,
+    pub bucket: &'a Bucket,
+    pub key: &'a str,
+}
+
+impl ObjectRef<'_> {
+    /// Encodes a causal context as a token that is valid for this object only (rule D8).
+    #[must_use]
+    pub fn token(self, context: &Context) -> String {
+        self.backend
+            .client
+            .seal_context(self.bucket.settings.id, self.key, context)
+    }
+
+    /// Decodes a token. `None` if it is forged, damaged or for another object.
+    #[must_use]
+    pub fn context(self, token: &str) -> Option<Context> {
+        self.backend
+            .client
+            .open_context(self.bucket.settings.id, self.key, token)
+    }
+
+    fn object_key(self) -> ObjectKey {
+        ObjectKey {
+            bucket: self.bucket.settings.id,
+            key: self.key.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Multipart uploads until their completion: create, add a part, list the parts, abort.
+
+use bytes::Bytes;
+use futures_core::Stream;
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::UploadId;
+use holdfast_core::request::{Upload, UploadInfo, UploadPart, UploadState, UploadStep};
+use holdfast_node::client::ChunkedWriter;
+use holdfast_node::random::unique_id;
+use holdfast_s3::checksum::UploadChecksum;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::multipart::UploadName;
+use holdfast_s3::object_headers::sort_and_check;
+
+use super::{BackendResult, ObjectRef, OperationError};
+use crate::clock::now_ms;
+use crate::ingest::{IncomingBody, ReceivedBody};
+
+/// Some parts of an open upload.
+#[derive(Clone, Debug)]
+pub struct PartPage {
+    pub upload: UploadInfo,
+    pub parts: Vec<UploadPart>,
+    /// The number of the last part, if there is another page.
+    pub next: Option<u16>,
+}
+
+impl ObjectRef<'_> {
+    /// Starts an upload. `headers` will be stored with the object.
+    pub async fn create_upload(
+        self,
+        initiator: String,
+        mut headers: Vec<(String, String)>,
+        checksum: Option<UploadChecksum>,
+    ) -> BackendResult<UploadName> {
+        if let Some(checksum) = checksum {
+            checksum.store(&mut headers);
+            headers = sort_and_check(headers).map_err(OperationError::Invalid)?;
+        }
+        let id = UploadId(unique_id());
+        self.change_upload(UploadStep::Create { id, headers, initiator })
+            .await?;
+        Ok(UploadName { id: id.0, checksum })
+    }
+
+    /// Adds a part to an upload, or replaces the part of this number.
+    pub async fn put_part<S, E>(
+        self,
+        upload: UploadName,
+        number: u16,
+        mut body: IncomingBody<S>,
+    ) -> Result<UploadPart, E>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Unpin,
+        E: From<OperationError>,
+    {
+        if let Some(chosen) = upload.checksum {
+            let given = *body.declared.algorithm.get_or_insert(chosen.algorithm);
+            if given != chosen.algorithm {
+                return Err(OperationError::OtherAlgorithm(given).into());
+            }
+        }
+        let writer = ChunkedWriter::part(&self.backend.client, self.bucket.settings, self.object_key());
+        let received = body.receive(writer, self.backend.body_idle_timeout).await?;
+        Ok(self.commit_part(UploadId(upload.id), number, received).await?)
+    }
+
+    async fn commit_part(self, id: UploadId, number: u16, received: ReceivedBody) -> BackendResult<UploadPart> {
+        let StoredBody::Chunked { manifest, .. } = received.writer.finish().await? else {
+            unreachable!("the writer of a part stores chunks");
+        };
+        let mut part = UploadPart {
+            number,
+            part: manifest.parts[0].id,
+            size: received.size,
+            chunk_bytes: manifest.parts[0].chunk_bytes,
+            etag: received.etag,
+            checksums: Vec::new(),
+            modified_ms: 0,
+        };
+        if let Some(checksum) = received.checksum {
+            checksum.store(&mut part.checksums);
+        }
+        self.change_upload(UploadStep::PutPart { id, part: part.clone() })
+            .await?;
+        // The coordinator stores its own time, but does not answer with it.
+        part.modified_ms = now_ms();
+        Ok(part)
+    }
+
+    /// An upload in any state, and all its parts by number.
+    pub async fn read_upload(self, id: UploadId) -> BackendResult<(UploadInfo, Vec<UploadPart>)> {
+        let request = self.upload(UploadStep::Read { id });
+        Ok(self.backend.client.read_upload(request).await?)
+    }
+
+    /// At most 1,000 parts of an open upload, with numbers above `after`.
+    pub async fn list_parts(self, id: UploadId, after: u32, count_max: u32) -> BackendResult<PartPage> {
+        let (upload, all) = self.read_upload(id).await?;
+        if upload.state != UploadState::Open {
+            return Err(OperationError::NoSuchUpload);
+        }
+        let mut rest = all.into_iter().filter(|part| u32::from(part.number) > after);
+        let parts: Vec<_> = rest.by_ref().take(count_max.min(PAGE_ENTRIES_MAX) as usize).collect();
+        let next = rest.next().and(parts.last()).map(|part| part.number);
+        Ok(PartPage { upload, parts, next })
+    }
+
+    pub async fn abort_upload(self, id: UploadId) -> BackendResult<()> {
+        self.change_upload(UploadStep::Abort { id }).await
+    }
+
+    async fn change_upload(self, step: UploadStep) -> BackendResult<()> {
+        Ok(self.backend.client.change_upload(self.upload(step)).await?)
+    }
+
+    pub(crate) fn upload(self, step: UploadStep) -> Upload {
+        let (settings, key) = (self.bucket.settings, self.object_key());
+        Upload { settings, key, step }
+    }
+}

@@ -1,0 +1,126 @@
+//! Writes an object: receives its body, verifies it, stores it, and then writes the version.
+//!
+//! If the client disconnects, the future is dropped before the last step, and the body with it.
+
+use bytes::Bytes;
+use futures_core::Stream;
+use holdfast_core::context::Context;
+use holdfast_core::ids::RequestId;
+use holdfast_core::request::{Put, PutOutcome, PutValue};
+use holdfast_node::client::ChunkedWriter;
+use holdfast_s3::checksum::Checksum;
+use holdfast_s3::object_headers::sort_and_check;
+
+use super::samples::SampledOperation;
+use super::{BackendResult, ObjectRef, OperationError};
+use crate::ingest::{IncomingBody, ReceivedBody};
+use crate::request_id;
+
+/// How a version is written.
+#[derive(Clone, Debug)]
+pub struct WriteOptions {
+    /// Makes a retry the same write (rule D7).
+    pub request: RequestId,
+    /// The versions to replace. `None`: all that the cluster finds.
+    pub context: Option<Context>,
+    /// Homes that must have synced the write, if other than the bucket's W.
+    pub w: Option<u8>,
+    /// Wait for all homes, not just W.
+    pub wait_all: bool,
+}
+
+/// The result of a put or a copy.
+#[derive(Clone, Debug)]
+pub struct CommittedObject {
+    pub outcome: PutOutcome,
+    pub size: u64,
+    pub checksum: Option<Checksum>,
+}
+
+impl ObjectRef<'_> {
+    /// The default options. `invocation` is the id that a client sends with every attempt of one
+    /// call. Without it, every attempt is a write of its own.
+    #[must_use]
+    pub fn write_options(self, principal: &str, operation: &str, invocation: Option<&[u8]>) -> WriteOptions {
+        let derive = |id| request_id::from_invocation(principal, operation, self.bucket.settings.id, self.key, id);
+        WriteOptions {
+            request: invocation.map_or_else(request_id::random, derive),
+            context: None,
+            w: None,
+            wait_all: false,
+        }
+    }
+
+    /// Creates or replaces the object. `headers` are stored with it.
+    pub async fn put<S, E>(
+        self,
+        body: IncomingBody<S>,
+        headers: Vec<(String, String)>,
+        options: WriteOptions,
+    ) -> Result<CommittedObject, E>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Unpin,
+        E: From<OperationError>,
+    {
+        let received = self.receive(body).await?;
+        Ok(self.commit(received, headers, options).await?)
+    }
+
+    /// The first half of a put, for a caller that has more to check after the body.
+    pub async fn receive<S, E>(self, body: IncomingBody<S>) -> Result<ReceivedBody, E>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Unpin,
+        E: From<OperationError>,
+    {
+        let writer = ChunkedWriter::object(&self.backend.client, self.bucket.settings, self.object_key());
+        body.receive(writer, self.backend.body_idle_timeout).await
+    }
+
+    /// The second half of a put.
+    pub async fn commit(
+        self,
+        received: ReceivedBody,
+        mut headers: Vec<(String, String)>,
+        options: WriteOptions,
+    ) -> BackendResult<CommittedObject> {
+        let ReceivedBody {
+            writer,
+            size,
+            etag,
+            checksum,
+        } = received;
+        if let Some(checksum) = &checksum {
+            checksum.store(&mut headers);
+            headers = sort_and_check(headers).map_err(OperationError::Invalid)?;
+        }
+        let body = writer.finish().await?;
+        let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
+        Ok(CommittedObject {
+            outcome,
+            size,
+            checksum,
+        })
+    }
+
+    pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+        let operation = match value {
+            PutValue::Deletion => SampledOperation::Delete,
+            PutValue::Object { .. } => SampledOperation::Put,
+        };
+        let put = Put {
+            settings: self.bucket.settings,
+            key: self.object_key(),
+            context: options.context,
+            value,
+            w: options.w,
+            wait_all: options.wait_all,
+        };
+        let samples = &self.backend.samples;
+        let sample = samples.begin();
+        let outcome = self.backend.client.put(options.request, put).await?;
+        if let Some(started) = sample {
+            samples.record_write(started, operation, (self.bucket, self.key), &outcome);
+        }
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,355 @@
+//! A cluster of one node for tests of the front ends: the real core on the in-memory store.
+//!
+//! It has no sockets and no files. The store completes every write at once.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use holdfast_core::bucket::Bucket;
+use holdfast_core::chord::ChordTable;
+use holdfast_core::chord::lookup::LookupResult;
+use holdfast_core::config::{COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig, SCRUB_EVERY_MS};
+use holdfast_core::effect::{ClientToken, Effect};
+use holdfast_core::event::ClusterEvent;
+use holdfast_core::fingerprint::FingerprintKey;
+use holdfast_core::ids::{ActorId, ChunkId, ClusterId, NodeId, Position, RequestId};
+use holdfast_core::layout::{Layout, Member};
+use holdfast_core::node::{Input, Node};
+use holdfast_core::place::{chunk_position, partition_of, shard_of, shard_position};
+use holdfast_core::registry::Registry;
+use holdfast_core::repair::RepairReport;
+use holdfast_core::request::{
+    Answer, ClientRequest, Location, ReadFault, Request, StateChange, WriteError, WriteFault,
+};
+use holdfast_core::time::Now;
+use holdfast_node::client::{ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler};
+use holdfast_node::peer::PeerStatus;
+use holdfast_node::runtime::{BODY_BYTES_MAX, GcSettings, RootKey};
+use holdfast_store::memory::{MemoryStore, StoreEvent};
+use tokio::sync::{broadcast, oneshot};
+
+use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream};
+use crate::clock::now_ms;
+
+const NAME: &str = "memory-1";
+const PARTITION_BITS: u8 = 10;
+/// How often the core may run its timers.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The only node of its cluster. Clones share it.
+#[derive(Clone)]
+pub struct MemoryNode {
+    core: Arc<SharedCore>,
+    client: ClusterClient,
+    layout: Arc<Layout>,
+}
+
+struct SharedCore(Mutex<Core>);
+
+struct Core {
+    node: Node,
+    store: MemoryStore,
+    started: Instant,
+    /// How far [`MemoryNode::pass_time`] has set the core's clocks ahead.
+    skipped: Duration,
+    last_token: u64,
+    waiting: BTreeMap<u64, oneshot::Sender<Effect>>,
+    events: broadcast::Sender<(u64, ClusterEvent)>,
+    chunks_written: BTreeSet<ChunkId>,
+    write_fault: Option<WriteFault>,
+    read_fault: Option<ReadFault>,
+}
+
+impl MemoryNode {
+    pub const ID: NodeId = NodeId(1);
+
+    /// Starts an empty node with this root key.
+    #[must_use]
+    pub fn start(key_id: &str, secret: &str) -> Self {
+        let member = Member {
+            id: Self::ID,
+            name: NAME.to_owned(),
+            zone: String::new(),
+            host: String::new(),
+            capacity_bytes: 1 << 40,
+        };
+        let layout = Arc::new(Layout::new(vec![member], PARTITION_BITS));
+        let core = Arc::new(SharedCore(Mutex::new(Core::start(Arc::clone(&layout)))));
+        core.lock().feed(Input::Timer);
+        let ticking = Arc::downgrade(&core);
+        std::thread::spawn(move || {
+            while let Some(core) = ticking.upgrade() {
+                core.lock().feed(Input::Timer);
+                std::thread::sleep(TICK);
+            }
+        });
+        let (id, secret) = (key_id.to_owned(), secret.to_owned());
+        let config = ClusterClientConfig {
+            root: RootKey { id, secret },
+            context_key: [1; 32],
+            body_bytes_max: BODY_BYTES_MAX,
+            commit_within_ms: GcSettings::default().commit_within_ms,
+        };
+        let client = ClusterClient::new(core.clone(), config);
+        Self { core, client, layout }
+    }
+
+    /// Makes all writes fail. `None` ends that.
+    pub fn fail_writes(&self, fault: Option<WriteFault>) {
+        self.core.lock().write_fault = fault;
+    }
+
+    /// Makes all reads fail, and the node not ready. `None` ends that.
+    pub fn fail_reads(&self, fault: Option<ReadFault>) {
+        self.core.lock().read_fault = fault;
+    }
+
+    /// Publishes an event that would need other members to happen.
+    pub fn publish(&self, event: &ClusterEvent) {
+        let _ = self.core.lock().events.send((now_ms(), event.clone()));
+    }
+
+    /// Lets time pass for the core, so that it collects garbage.
+    pub fn pass_time(&self, time: Duration) {
+        let mut core = self.core.lock();
+        for _ in 0..time.as_secs() {
+            core.skipped += Duration::from_secs(1);
+            core.feed(Input::Timer);
+        }
+    }
+
+    /// How many bodies have chunks in the store, committed or not.
+    #[must_use]
+    pub fn parts_stored(&self) -> usize {
+        let core = self.core.lock();
+        let partition = |id| partition_of(chunk_position(id), PARTITION_BITS);
+        let is_stored = |id: &&ChunkId| id.index == 0 && core.store.has_chunk(partition(**id), **id);
+        core.chunks_written.iter().filter(is_stored).count()
+    }
+}
+
+impl Core {
+    fn start(layout: Arc<Layout>) -> Self {
+        let config = NodeConfig {
+            cluster: ClusterId(1),
+            node: MemoryNode::ID,
+            layout,
+            fresh_actor: ActorId(1),
+            started_ms: now_ms(),
+            is_disk_lost: false,
+            gives_up_lost_data: false,
+            kernel: [0; 16],
+            message_life_ms: MESSAGE_LIFE_MS,
+            dead_wait_ms: DEAD_WAIT_MS,
+            lives_kept: LIVES_KEPT,
+            fingerprint_key: FingerprintKey([2; 32]),
+            compare_every_ms: COMPARE_EVERY_MS,
+            scrub_every_ms: SCRUB_EVERY_MS,
+            addresses: Arc::default(),
+            gossip_seed: 1,
+            planted: None,
+        };
+        let mut store = MemoryStore::new();
+        let (node, _) = Node::start(config, &mut store).expect("an empty store is readable");
+        Self {
+            node,
+            store,
+            started: Instant::now(),
+            skipped: Duration::ZERO,
+            last_token: 0,
+            waiting: BTreeMap::new(),
+            events: broadcast::Sender::new(1_024),
+            chunks_written: BTreeSet::new(),
+            write_fault: None,
+            read_fault: None,
+        }
+    }
+
+    fn now(&self) -> Now {
+        Now {
+            wall_ms: now_ms() + self.skipped.as_millis() as u64,
+            mono_us: (self.started.elapsed() + self.skipped).as_micros() as u64,
+        }
+    }
+
+    /// Gives the core an input, and then the completions of all that it asks of the store.
+    fn feed(&mut self, input: Input) {
+        let (mut inputs, mut effects) = (VecDeque::from([input]), Vec::new());
+        while let Some(input) = inputs.pop_front() {
+            self.node.handle(self.now(), input, &mut self.store, &mut effects);
+            inputs.extend(self.store.take_events().into_iter().map(|event| match event {
+                StoreEvent::Synced(seq) => Input::Synced(seq),
+                StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
+                StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
+                StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
+            }));
+        }
+        for effect in effects {
+            match effect {
+                Effect::Answer(token, _) | Effect::Found(token, _) => {
+                    if let Some(client) = self.waiting.remove(&token.0) {
+                        let _ = client.send(effect);
+                    }
+                }
+                Effect::Event(event) => drop(self.events.send((now_ms(), event))),
+                _ => {}
+            }
+        }
+    }
+
+    /// The failure that a test has asked for.
+    fn planted_failure(&self, request: &Request) -> Option<Answer> {
+        if request.is_read() {
+            return self.read_fault.clone().map(Answer::ReadFailed);
+        }
+        let (state, fault) = (StateChange::Unchanged, self.write_fault.clone()?);
+        Some(Answer::WriteFailed(WriteError { state, fault }))
+    }
+}
+
+impl SharedCore {
+    fn lock(&self) -> MutexGuard<'_, Core> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ask(&self, input: impl FnOnce(ClientToken) -> Input) -> oneshot::Receiver<Effect> {
+        let (sender, answer) = oneshot::channel();
+        let core = &mut *self.lock();
+        core.last_token += 1;
+        core.waiting.insert(core.last_token, sender);
+        core.feed(input(ClientToken(core.last_token)));
+        answer
+    }
+}
+
+#[async_trait]
+impl RequestHandler for SharedCore {
+    async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer> {
+        if let Some(failure) = self.lock().planted_failure(&what) {
+            return Some(failure);
+        }
+        if let Request::WriteChunk(chunk) = &what {
+            self.lock().chunks_written.insert(chunk.id);
+        }
+        let request = ClientRequest {
+            request,
+            deadline_ms,
+            what,
+        };
+        match self.ask(|token| Input::Client(token, request)).await {
+            Ok(Effect::Answer(_, answer)) => Some(answer),
+            _ => None,
+        }
+    }
+
+    fn registry(&self) -> Arc<Registry> {
+        self.lock().node.registry()
+    }
+
+    async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
+        Ok(ClusterSize {
+            members: 1,
+            partitions: 1 << PARTITION_BITS,
+        })
+    }
+}
+
+#[async_trait]
+impl Server for MemoryNode {
+    fn client(&self) -> &ClusterClient {
+        &self.client
+    }
+
+    fn node(&self) -> Option<&dyn NodeControl> {
+        Some(self)
+    }
+
+    fn view(&self) -> ClusterView {
+        let core = self.core.lock();
+        let member = MemberStatus {
+            name: NAME.to_owned(),
+            s3: "http://127.0.0.1:9000".to_owned(),
+            maintenance: core.node.members(core.now())[0].maintenance.is_some(),
+            ..MemberStatus::at(Self::ID, String::new(), true)
+        };
+        ClusterView {
+            epoch: self.layout.epoch(),
+            unsafe_no_sync: true,
+            ..ClusterView::without_disk(Self::ID, "memory".to_owned(), 1 << PARTITION_BITS, vec![member])
+        }
+    }
+
+    fn ready(&self) -> Result<(), NotReady> {
+        match self.core.lock().read_fault {
+            None => Ok(()),
+            Some(_) => Err(NotReady::Minority { reached: 0, members: 1 }),
+        }
+    }
+
+    fn events(&self) -> EventStream {
+        event_stream(self.core.lock().events.subscribe())
+    }
+
+    async fn locate(&self, bucket: &Bucket, key: &str) -> Result<Location, ReadFault> {
+        let settings = bucket.settings;
+        let position = shard_position(settings.id, shard_of(key, settings.shards), settings.shards);
+        Ok(Location {
+            position,
+            partition: partition_of(position, PARTITION_BITS),
+            preference_list: vec![Self::ID],
+            homes: 1,
+        })
+    }
+
+    async fn chord_lookup(&self, to: Position) -> Option<LookupResult> {
+        match self.core.ask(|token| Input::Find(token, to)).await {
+            Ok(Effect::Found(_, found)) => Some(found),
+            _ => None,
+        }
+    }
+}
+
+impl NodeControl for MemoryNode {
+    fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    fn chord_table(&self) -> ChordTable {
+        self.core.lock().node.chord().clone()
+    }
+
+    fn set_maintenance(&self, member: NodeId, on: bool) {
+        self.core.lock().feed(Input::Maintain(member, on));
+    }
+
+    fn start_repair(&self) {
+        self.core.lock().feed(Input::Repair);
+    }
+
+    fn repair_report(&self) -> RepairReport {
+        self.core.lock().node.repair().clone()
+    }
+
+    fn chunk_homes(&self, _: &Bucket, _: ChunkId) -> Vec<NodeId> {
+        vec![Self::ID]
+    }
+
+    fn grant_code(&self, grant: &[u8]) -> [u8; 16] {
+        let code = blake3::keyed_hash(&[3; 32], grant);
+        std::array::from_fn(|at| code.as_bytes()[at])
+    }
+
+    fn send_datagram(&self, _: Option<NodeId>, _: &[u8]) {}
+
+    fn datagrams(&self) -> BoxStream<'static, (NodeId, Bytes)> {
+        Box::pin(futures_util::stream::pending())
+    }
+
+    fn peers(&self) -> Vec<PeerStatus> {
+        Vec::new()
+    }
+}

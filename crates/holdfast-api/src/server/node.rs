@@ -1,0 +1,171 @@
+//! What a node tells its front ends about itself and the other members.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use holdfast_core::bucket::Bucket;
+use holdfast_core::chord::ChordTable;
+use holdfast_core::chord::lookup::LookupResult;
+use holdfast_core::gossip::MemberView as Seen;
+use holdfast_core::ids::{ChunkId, NodeId, Position};
+use holdfast_core::layout::Layout;
+use holdfast_core::member::state::MemberState;
+use holdfast_core::node::Owed;
+use holdfast_core::repair::RepairReport;
+use holdfast_core::request::{Location, ReadFault};
+use holdfast_node::client::ClusterClient;
+use holdfast_node::founding::RegisteredWith;
+use holdfast_node::peer::PeerStatus;
+use holdfast_node::runtime::RunningNode;
+
+use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream};
+
+/// A member of the cluster.
+pub struct NodeServer {
+    pub running: RunningNode,
+    /// Whether the store acknowledges writes before they are on disk.
+    pub unsafe_no_sync: bool,
+    /// The founder with which this node registered, if that is known.
+    pub registered_with: Option<RegisteredWith>,
+}
+
+#[async_trait]
+impl Server for NodeServer {
+    fn client(&self) -> &ClusterClient {
+        self.running.client()
+    }
+
+    fn node(&self) -> Option<&dyn NodeControl> {
+        Some(self)
+    }
+
+    fn view(&self) -> ClusterView {
+        let node = &self.running;
+        let cluster = node.cluster();
+        let owed: BTreeMap<NodeId, Owed> = node.hints().into_iter().map(|owed| (owed.home, owed)).collect();
+        let seen: BTreeMap<NodeId, Seen> = node.members().into_iter().map(|seen| (seen.node, seen)).collect();
+        let all_addresses = node.addresses();
+        let members = cluster.layout.members().iter().map(|member| {
+            let seen = seen.get(&member.id);
+            let addresses = all_addresses.iter().find(|addresses| addresses.node == member.id);
+            let address = |pick: fn(&holdfast_node::runtime::MemberAddresses) -> &String| {
+                addresses.map(|addresses| pick(addresses).clone()).unwrap_or_default()
+            };
+            MemberStatus {
+                id: member.id,
+                name: member.name.clone(),
+                zone: member.zone.clone(),
+                address: address(|addresses| &addresses.peer),
+                s3: address(|addresses| &addresses.s3),
+                rest: address(|addresses| &addresses.rest),
+                capacity_bytes: member.capacity_bytes,
+                up: node.is_up(member.id),
+                state: seen.map_or(MemberState::Unheard, |seen| seen.state),
+                since_ms: seen.map_or(0, |seen| seen.since_ms),
+                maintenance: seen.is_some_and(|seen| seen.maintenance.is_some()),
+                hints_owed: owed.get(&member.id).map_or(0, |owed| owed.count),
+                hints_owed_for_s: owed.get(&member.id).map_or(0, |owed| node.seconds_since(owed.since_us)),
+                clock_ahead_ms: seen.and_then(|seen| seen.clock_ahead_ms),
+                facts: seen.and_then(|seen| seen.facts.clone()),
+            }
+        });
+        ClusterView {
+            node: node.node(),
+            cluster: node.identity().cluster.to_string(),
+            epoch: cluster.layout.epoch(),
+            partitions: cluster.layout.partition_count() as u32,
+            members: members.collect(),
+            registered_with: self
+                .registered_with
+                .as_ref()
+                .map(|with| (with.founder, with.address.clone())),
+            unsafe_no_sync: self.unsafe_no_sync,
+            clock_off_ms: node.clock_off_ms(),
+            forgetting: node.garbage(),
+            checked: node.disk_health(),
+            soundness: node.trust(),
+            load: node.load(),
+        }
+    }
+
+    /// Without a majority of the members a node still takes writes, but other nodes can do more.
+    fn ready(&self) -> Result<(), NotReady> {
+        let node = &self.running;
+        let members = node.cluster().layout.members();
+        let reached = members.iter().filter(|member| node.is_up(member.id)).count();
+        let members = members.len();
+        if reached < members / 2 + 1 {
+            return Err(NotReady::Minority { reached, members });
+        }
+        if node.is_full() {
+            return Err(NotReady::DiskFull);
+        }
+        Ok(())
+    }
+
+    fn events(&self) -> EventStream {
+        event_stream(self.running.events())
+    }
+
+    async fn locate(&self, bucket: &Bucket, key: &str) -> Result<Location, ReadFault> {
+        Ok(self.running.locate(&bucket.settings, key))
+    }
+
+    async fn chord_lookup(&self, to: Position) -> Option<LookupResult> {
+        self.running.lookup(to).await
+    }
+}
+
+impl NodeControl for NodeServer {
+    fn layout(&self) -> &Layout {
+        &self.running.cluster().layout
+    }
+
+    fn chord_table(&self) -> ChordTable {
+        self.running.chord()
+    }
+
+    fn set_maintenance(&self, member: NodeId, on: bool) {
+        self.running.set_maintenance(member, on);
+    }
+
+    fn start_repair(&self) {
+        self.running.start_repair();
+    }
+
+    fn repair_report(&self) -> RepairReport {
+        self.running.repair_report()
+    }
+
+    fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId> {
+        self.running.chunk_homes(bucket.settings.n, chunk)
+    }
+
+    fn grant_code(&self, grant: &[u8]) -> [u8; 16] {
+        self.running.grant_code(grant)
+    }
+
+    fn send_datagram(&self, to: Option<NodeId>, message: &[u8]) {
+        let node = &self.running;
+        let members = node.cluster().layout.members().iter().map(|member| member.id);
+        for member in members.filter(|member| *member != node.node() && to.is_none_or(|to| to == *member)) {
+            if !node.send_datagram(member, message) {
+                tracing::debug!(
+                    bytes = message.len(),
+                    "a datagram for other front ends is too long, and was dropped"
+                );
+                return;
+            }
+        }
+    }
+
+    fn datagrams(&self) -> BoxStream<'static, (NodeId, Bytes)> {
+        lossy_stream(self.running.datagrams())
+    }
+
+    fn peers(&self) -> Vec<PeerStatus> {
+        self.running.peers()
+    }
+}

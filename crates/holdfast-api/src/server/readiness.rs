@@ -1,0 +1,68 @@
+//! Whether a server can serve requests.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+const READING_VALID_FOR: Duration = Duration::from_secs(1);
+
+/// One reading a second for all health checks. They need no credentials, and a reading locks the
+/// core once for each member.
+#[derive(Default)]
+pub(crate) struct SharedReadiness(Mutex<Option<(Instant, Result<(), NotReady>)>>);
+
+impl SharedReadiness {
+    pub(crate) fn get(&self, read: impl FnOnce() -> Result<(), NotReady>) -> Result<(), NotReady> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(at, _)| at.elapsed() >= READING_VALID_FOR);
+        last.get_or_insert_with(|| (Instant::now(), read())).1
+    }
+}
+
+/// Why a server cannot serve requests now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NotReady {
+    /// This node reaches no majority of the members.
+    Minority {
+        /// Members that it reaches, itself included.
+        reached: usize,
+        /// All members.
+        members: usize,
+    },
+    /// This node has only the reserve of its disk left, and refuses writes.
+    DiskFull,
+    /// This gateway reaches none of the nodes that it knows.
+    NoNode {
+        /// How many it knows.
+        known: usize,
+    },
+}
+
+impl NotReady {
+    /// What the client or the operator should do about it.
+    #[must_use]
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::Minority { .. } => "use another node; start the missing nodes or repair the network",
+            Self::DiskFull => "use another node; delete objects or give this node a larger disk",
+            Self::NoNode { .. } => "use another gateway or a node; check this gateway's network to the nodes",
+        }
+    }
+}
+
+impl std::fmt::Display for NotReady {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Minority { reached, members } => write!(
+                f,
+                "this node reaches only {reached} of {members} members, and needs {}",
+                members / 2 + 1
+            ),
+            Self::DiskFull => f.write_str("this node has too little free disk space, and refuses writes"),
+            Self::NoNode { known } => write!(f, "this gateway reaches none of the {known} nodes that it knows"),
+        }
+    }
+}
+
+impl std::error::Error for NotReady {}
