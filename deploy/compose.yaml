@@ -19,7 +19,8 @@ version: "3.8"
 
 x-node: &node
   image: ${HOLDFAST_IMAGE:-holdfast:latest}
-  command: [server, --cluster-of, "5", --join, "holdfast-1:9002", --token-file, /run/holdfast/join-token]
+  # No load balancer stands before these nodes. With one, raise the delay and the grace period.
+  command: [server, --cluster-of, "5", --join, "holdfast-1:9002", --token-file, /run/holdfast/join-token, --shutdown-delay-s, "0"]
   restart: unless-stopped
   # 20 s for requests under way, the rest for the last sync.
   stop_grace_period: 40s

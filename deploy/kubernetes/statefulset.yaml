@@ -19,8 +19,8 @@ spec:
     metadata:
       labels: { app.kubernetes.io/name: holdfast }
     spec:
-      # 20 s for requests under way, the rest for the last sync.
-      terminationGracePeriodSeconds: 40
+      # 15 s of shutdown delay, 20 s for requests under way, the rest for the last sync.
+      terminationGracePeriodSeconds: 55
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -62,6 +62,9 @@ spec:
             - { name: HOLDFAST_NAME, value: "$(POD_NAME)" }
             # "::" in a cluster that has only IPv6.
             - { name: HOLDFAST_BIND, value: "0.0.0.0" }
+            # A pod that is told to stop serves for this long, so it needs no preStop hook. The
+            # readiness probe notices within 10 s; the rest is for proxies to learn of it.
+            - { name: HOLDFAST_SHUTDOWN_DELAY_S, value: "15" }
             # Copies are spread over zones first, and over machines second. Both are settled at the
             # founding.
             - name: HOLDFAST_HOST

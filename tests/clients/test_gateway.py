@@ -55,7 +55,7 @@ class Gateway:
         self.name = name
         s3, rest = FREE_PORTS + 10 * slot, FREE_PORTS + 10 * slot + 1
         self.s3, self.rest = f"http://127.0.0.1:{s3}", f"http://127.0.0.1:{rest}"
-        self.words = ["--via", via, "--token-file", str(token_file), "--name", name]
+        self.words = ["--via", via, "--token-file", str(token_file), "--name", name, "--shutdown-delay-s", "0"]
         self.words += ["--s3-bind", f"127.0.0.1:{s3}", "--rest-bind", f"127.0.0.1:{rest}", "--log-format", "plain"]
         self.home = WORK / f"{name}.home"
         self.home.mkdir()

@@ -92,6 +92,19 @@ def test_pods_find_each_other():
     said("pods, services, secret and budget name each other as they should")
 
 
+def test_supervisors_allow_for_the_shutdown() -> None:
+    """After the delay, requests may take 20 s and the last sync 15 s."""
+    pod = of_kind("StatefulSet")[0]["spec"]["template"]["spec"]
+    (node,) = pod["containers"]
+    (delay_s,) = [int(entry["value"]) for entry in node["env"] if entry["name"] == "HOLDFAST_SHUTDOWN_DELAY_S"]
+    assert node["readinessProbe"]["periodSeconds"] * node["readinessProbe"]["failureThreshold"] < delay_s
+    assert pod["terminationGracePeriodSeconds"] > delay_s + 35
+    (default_s,) = re.findall(r"`shutdown_delay_s` \| (\d+)", (ROOT / "docs/settings.md").read_text())
+    (unit_s,) = re.findall(r"TimeoutStopSec=(\d+)", (DEPLOY / "holdfast.service").read_text())
+    assert int(unit_s) > int(default_s) + 35
+    said("Kubernetes and systemd give a node the time to stop")
+
+
 def test_no_secret_is_shipped():
     """It would be everybody's, and whoever applied the manifests again would put it in the place of their own."""
     assert "Secret" not in {document["kind"] for _, document in manifests()}

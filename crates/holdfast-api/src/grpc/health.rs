@@ -43,7 +43,9 @@ impl Health for Service {
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+        let is_stopping = request.extensions().get().is_some_and(ShutdownSignal::is_announced);
         match self.status(&request.into_inner().service) {
+            Some(_) if is_stopping => Ok(Response::new(response(ServingStatus::NotServing))),
             Some(status) => Ok(Response::new(response(status))),
             None => Err(Status::not_found("the service does not exist")),
         }
@@ -63,7 +65,9 @@ impl Health for Service {
             return Ok(Response::new(statuses));
         };
         let farewell = stream::iter([Ok(response(ServingStatus::NotServing))]);
-        let statuses = statuses.take_until(Box::pin(stopping.requested())).chain(farewell);
+        // The stream stays open until the port closes, because clients renew a watch that ends.
+        let silence = stream::pending().take_until(stopping.requested());
+        let statuses = statuses.take_until(stopping.announced()).chain(farewell).chain(silence);
         Ok(Response::new(statuses.boxed()))
     }
 }

@@ -1,6 +1,6 @@
 //! Health checks for load balancers, and metrics for Prometheus. Neither needs credentials.
 
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use holdfast_core::member::facts::Trust;
 use holdfast_core::member::state::MemberState;
@@ -14,7 +14,7 @@ use super::App;
 use super::cluster::{soundness_name, state_name};
 use super::json::{SortedJson, Success};
 use crate::problem::{ApiResult, Problem, ProblemJson};
-use crate::serve::metrics_page;
+use crate::serve::{ShutdownSignal, metrics_page};
 use crate::server::{ClusterView, MemberStatus};
 
 /// The check passed
@@ -45,7 +45,18 @@ pub(super) async fn live() -> SortedJson<Healthy> {
             headers(("Retry-After" = String, description = "Seconds to wait before a retry"))),
     )
 )]
-pub(super) async fn ready(State(app): App) -> ApiResult<SortedJson<Healthy>> {
+pub(super) async fn ready(
+    State(app): App,
+    Extension(stopping): Extension<ShutdownSignal>,
+) -> ApiResult<SortedJson<Healthy>> {
+    if stopping.is_announced() {
+        return Err(Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not_ready",
+            "this process is shutting down",
+            "send requests to another node or gateway",
+        ));
+    }
     app.backend.ready().map_err(|reason| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -189,6 +189,7 @@ impl RestApp {
             log_entry.note().identify("console", None);
         }
         if !head.uri.path().starts_with("/v1/") || head.uri.path() == openapi::PATH {
+            head.extensions.insert(connection.stopping.clone());
             return Ok(Request::from_parts(head, Body::new(body)));
         }
         if head.uri.path().starts_with(transfers::PATH) {

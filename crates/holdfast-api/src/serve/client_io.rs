@@ -140,7 +140,7 @@ pub(super) struct ClientIo {
     /// Bytes that were read to detect the version.
     buffered: Bytes,
     /// An HTTP/2 connection has many concurrent responses, and hyper sends no bare 431 on it.
-    speaks_http2: bool,
+    pub(super) speaks_http2: bool,
     continue_first: PendingContinue,
     responses: ResponseTracker,
     pending: &'static [u8],

@@ -9,12 +9,11 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::sync::watch;
 
-use super::ApiLimits;
 use super::client_io::{ClientIo, ClientSocket, PendingContinue, ResponseTracker};
 use super::listen::AcceptedConnection;
 use super::tls::Acceptor;
+use super::{ApiLimits, ShutdownSignal};
 use crate::grpc::{self, GrpcApp};
 use crate::rest::RestApp;
 use crate::s3::S3App;
@@ -48,17 +47,6 @@ pub(crate) struct ConnectionInfo {
     pub(crate) stopping: ShutdownSignal,
 }
 
-/// Tells endless responses that the server is shutting down.
-#[derive(Clone)]
-pub(crate) struct ShutdownSignal(watch::Receiver<bool>);
-
-impl ShutdownSignal {
-    /// Resolves when shutdown is requested.
-    pub(crate) async fn requested(mut self) {
-        shutdown_requested(&mut self.0).await;
-    }
-}
-
 /// Serves a connection until it ends or shutdown is requested. In the latter case, the current
 /// request is finished.
 pub(super) async fn serve(
@@ -66,7 +54,7 @@ pub(super) async fn serve(
     protocol: Protocol,
     tls: Option<Acceptor>,
     limits: ApiLimits,
-    stopping: watch::Receiver<bool>,
+    stopping: ShutdownSignal,
 ) {
     let AcceptedConnection { stream, remote, permit } = accepted;
     let stream = match tls {
@@ -87,26 +75,24 @@ pub(super) async fn serve(
         remote,
         continue_first: PendingContinue::default(),
         answers: ResponseTracker::default(),
-        stopping: ShutdownSignal(stopping.clone()),
+        stopping,
     };
     let io = ClientIo::new(stream, info.continue_first.clone(), info.answers.clone(), permit);
     match protocol {
-        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits, stopping).await,
-        Protocol::Rest(rest, grpc) => serve_rest(io, rest, grpc, info, limits, stopping).await,
+        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits).await,
+        Protocol::Rest(rest, grpc) => serve_rest(io, rest, grpc, info, limits).await,
     }
 }
 
-async fn serve_s3(
-    io: TokioIo<ClientIo>,
-    app: Arc<S3App>,
-    info: ConnectionInfo,
-    limits: ApiLimits,
-    mut stopping: watch::Receiver<bool>,
-) {
-    let remote = info.remote;
+async fn serve_s3(io: TokioIo<ClientIo>, app: Arc<S3App>, info: ConnectionInfo, limits: ApiLimits) {
+    let (remote, stopping) = (info.remote, info.stopping.clone());
     let service = service_fn(move |request: Request<Incoming>| {
         let (app, info) = (Arc::clone(&app), info.clone());
-        async move { Ok::<Response<_>, Infallible>(app.handle(request, &info).await) }
+        async move {
+            let version = request.version();
+            let response = app.handle(request, &info).await;
+            Ok::<Response<_>, Infallible>(info.stopping.end_keep_alive(version, response))
+        }
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
@@ -115,7 +101,7 @@ async fn serve_s3(
     let mut connection = std::pin::pin!(connection);
     let result = tokio::select! {
         result = connection.as_mut() => result,
-        () = shutdown_requested(&mut stopping) => {
+        () = stopping.requested() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -125,18 +111,11 @@ async fn serve_s3(
     }
 }
 
-async fn serve_rest(
-    mut io: ClientIo,
-    rest: Arc<RestApp>,
-    grpc: Arc<GrpcApp>,
-    info: ConnectionInfo,
-    limits: ApiLimits,
-    mut stopping: watch::Receiver<bool>,
-) {
-    let remote = info.remote;
+async fn serve_rest(mut io: ClientIo, rest: Arc<RestApp>, grpc: Arc<GrpcApp>, info: ConnectionInfo, limits: ApiLimits) {
+    let (remote, stopping) = (info.remote, info.stopping.clone());
     let detected = tokio::select! {
         detected = tokio::time::timeout(limits.header_timeout, io.detect_http_version()) => matches!(detected, Ok(Ok(()))),
-        () = shutdown_requested(&mut stopping) => false,
+        () = stopping.requested() => false,
     };
     if !detected {
         tracing::debug!(%remote, "connection ended before its HTTP version was known");
@@ -145,11 +124,13 @@ async fn serve_rest(
     let service = service_fn(move |request: Request<Incoming>| {
         let (rest, grpc, info) = (Arc::clone(&rest), Arc::clone(&grpc), info.clone());
         async move {
-            Ok::<Response<_>, Infallible>(if grpc::is_grpc(&request) {
+            let version = request.version();
+            let response = if grpc::is_grpc(&request) {
                 grpc.handle(request, &info).await
             } else {
                 rest.handle(request, &info).await
-            })
+            };
+            Ok::<Response<_>, Infallible>(info.stopping.end_keep_alive(version, response))
         }
     });
     let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
@@ -168,11 +149,21 @@ async fn serve_rest(
         .initial_connection_window_size(HTTP2_CONNECTION_BYTES_MAX)
         .max_send_buf_size(HTTP2_STREAM_BYTES_MAX as usize)
         .max_header_list_size(u32::try_from(limits.header_bytes_max).unwrap_or(u32::MAX));
+    // GOAWAY loses no request, so HTTP/2 clients get it with the announcement. A client that comes
+    // back after that may stay until the end: it would otherwise reconnect in a loop.
+    let leaves_early = io.speaks_http2 && !stopping.is_announced();
+    let must_leave = async {
+        if leaves_early {
+            stopping.announced().await
+        } else {
+            stopping.requested().await
+        }
+    };
     let connection = builder.serve_connection(TokioIo::new(io), service);
     let mut connection = std::pin::pin!(connection);
     let result = tokio::select! {
         result = connection.as_mut() => result,
-        () = shutdown_requested(&mut stopping) => {
+        () = must_leave => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -180,10 +171,4 @@ async fn serve_rest(
     if let Err(error) = result {
         tracing::debug!(%remote, %error, "connection ended early");
     }
-}
-
-/// Resolves when shutdown is requested, or the server is gone.
-pub(super) async fn shutdown_requested(stopping: &mut watch::Receiver<bool>) {
-    // The returned value holds a lock, so drop it at once.
-    let _ = stopping.wait_for(|stop| *stop).await;
 }

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::connection::{self, Protocol};
 use super::tls::{Acceptor, TlsError};
-use super::{ApiLimits, client_io, prometheus};
+use super::{ApiLimits, ShutdownSignal, client_io, prometheus};
 
 /// Most connections that are being rejected with a response.
 const REJECTIONS_MAX: usize = 256;
@@ -169,7 +169,7 @@ impl Listener {
         protocol: Protocol,
         tls: Option<Acceptor>,
         limit: ConnectionLimit,
-        stopping: watch::Receiver<bool>,
+        stopping: ShutdownSignal,
         drain: Duration,
     ) {
         let mut accepting = JoinSet::new();
@@ -194,7 +194,7 @@ async fn accept(
     protocol: Protocol,
     tls: Option<Acceptor>,
     limit: ConnectionLimit,
-    mut stopping: watch::Receiver<bool>,
+    stopping: ShutdownSignal,
     drain: Duration,
 ) {
     let mut connections = JoinSet::new();
@@ -202,7 +202,7 @@ async fn accept(
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
-            () = connection::shutdown_requested(&mut stopping) => break,
+            () = stopping.requested() => break,
             // Collect finished tasks, so that their results do not accumulate.
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
         };

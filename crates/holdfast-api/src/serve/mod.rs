@@ -15,22 +15,23 @@ mod listen;
 mod prometheus;
 mod request_body;
 mod request_stats;
+mod shutdown;
 mod tls;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use access_log::RequestInfo;
 pub(crate) use access_log::{AccessLogEntry, MeteredBody};
 pub use config::{ApiConfig, ApiLimits, TlsFiles};
-pub(crate) use connection::{ConnectionInfo, ShutdownSignal};
+pub(crate) use connection::ConnectionInfo;
 pub use listen::BindError;
 pub(crate) use prometheus::metrics_page;
 pub(crate) use request_body::{BodyError, RequestBody, STALLED};
 pub(crate) use request_stats::{RequestStats, request_stats};
+pub use shutdown::ShutdownSignal;
 pub use tls::{TlsError, TlsReloader};
 
 use crate::grpc::GrpcApp;
@@ -52,6 +53,7 @@ pub struct Frontends {
     rest: FrontendPort,
     tls: Option<TlsReloader>,
     limits: ApiLimits,
+    stopping: ShutdownSignal,
 }
 
 /// A port and its services.
@@ -99,6 +101,7 @@ impl Frontends {
             rest,
             tls,
             limits: config.limits,
+            stopping: ShutdownSignal::default(),
         })
     }
 
@@ -120,9 +123,14 @@ impl Frontends {
         self.tls.clone()
     }
 
+    /// The signal by which a shutdown is announced before the ports close.
+    #[must_use]
+    pub fn shutdown_signal(&self) -> ShutdownSignal {
+        self.stopping.clone()
+    }
+
     /// Serves until `shutdown` resolves, then gives running requests time to finish.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
-        let (stop, stopping) = watch::channel(false);
         let limit = listen::ConnectionLimit::new(&self.limits);
         let mut ports = JoinSet::new();
         for port in [self.s3, self.rest] {
@@ -130,13 +138,12 @@ impl Frontends {
                 port.protocol,
                 port.tls,
                 limit.clone(),
-                stopping.clone(),
+                self.stopping.clone(),
                 self.limits.drain_timeout,
             ));
         }
         shutdown.await;
-        // If there is no receiver, nothing is left to stop.
-        let _ = stop.send(true);
+        self.stopping.request();
         while ports.join_next().await.is_some() {}
     }
 }

@@ -19,8 +19,8 @@ use holdfast_store::{Engine, StoreFailure};
 use super::driver::StoreEvents;
 use super::{Core, RunningNode};
 
-/// How long the last sync may take. Supervisors kill a process after 40 s (`deploy/`), of which
-/// requests in progress may have had 20.
+/// How long the last sync may take. Supervisors kill a process 40 s after its ports have closed
+/// (`deploy/`), of which requests in progress may have had 20.
 const LAST_SYNC_MAX: Duration = Duration::from_secs(15);
 /// How often to retry the lock of the core. An input takes microseconds, unless the disk blocks.
 const LOCK_RETRY: Duration = Duration::from_millis(5);

@@ -13,6 +13,7 @@ mod settings_page;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use holdfast_api::serve::TlsFiles;
@@ -74,6 +75,8 @@ pub struct ServerConfig {
     pub connections_max: Option<u64>,
     /// `None`: chosen by what the machine allows.
     pub body_memory_bytes: Option<u64>,
+    /// How long requests are still accepted after SIGTERM.
+    pub shutdown_delay: Duration,
     pub log_format: LogFormat,
     /// Filter of log lines.
     pub log: String,

@@ -1,6 +1,7 @@
 //! Turns settings into a configuration: fills in defaults and refuses contradictions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use holdfast_api::serve::TlsFiles;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
@@ -13,6 +14,9 @@ const S3_PORT: u16 = 9000;
 const REST_PORT: u16 = 9001;
 /// The port for other nodes, where an address names none.
 pub const NODE_PORT: u16 = 9002;
+
+/// Half of the 10 s after which `docker stop` kills a process.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
 /// Shorter secrets could be guessed by asking a node.
 const SECRET_BYTES_MIN: usize = 16;
@@ -66,6 +70,7 @@ pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
         upkeep: upkeep(&settings),
         connections_max: settings.connections_max.map(|connections| connections.max(1)),
         body_memory_bytes: settings.body_memory.map(|memory| memory.0),
+        shutdown_delay: settings.shutdown_delay_s.map_or(SHUTDOWN_DELAY, Duration::from_secs),
         log_format: settings.log_format.unwrap_or_else(default_log_format),
         log: settings.log.clone().unwrap_or_else(|| "info".to_owned()),
     })

@@ -211,6 +211,18 @@ pub struct NodeSettings {
     /// machine's, 64MiB to 2GiB]
     #[arg(long, env = "HOLDFAST_BODY_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub body_memory: Option<ByteSize>,
+    /// Seconds after SIGTERM for which /health/ready answers 503 while requests are still served
+    /// [default: 5]
+    ///
+    /// Choose more than your load balancer needs to notice. SIGINT does not wait, and a second
+    /// signal ends the wait.
+    #[arg(
+        long,
+        env = "HOLDFAST_SHUTDOWN_DELAY_S",
+        value_name = "SECONDS",
+        help_heading = "Limits"
+    )]
+    pub shutdown_delay_s: Option<u64>,
 
     /// For tests: seconds after which the uploaded body of a plain object can no longer become an
     /// object
@@ -285,6 +297,7 @@ impl NodeSettings {
             scrub_every_s: self.scrub_every_s.or(other.scrub_every_s),
             connections_max: self.connections_max.or(other.connections_max),
             body_memory: self.body_memory.or(other.body_memory),
+            shutdown_delay_s: self.shutdown_delay_s.or(other.shutdown_delay_s),
             message_life_ms: self.message_life_ms.or(other.message_life_ms),
             commit_within_s: self.commit_within_s.or(other.commit_within_s),
             log_format: self.log_format.or(other.log_format),

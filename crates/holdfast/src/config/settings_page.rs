@@ -28,7 +28,7 @@ const GATEWAY: &str = "\
 
 const DEV: &str = "\
 `holdfast dev` only takes flags. `--set KEY=VALUE` gives all nodes of a new cluster a setting from the
-tables above, with its file key: `--set dead_wait_s=60`.
+tables above, with its file key: `--set dead_wait_s=60`. `shutdown_delay_s` is 0 unless it is set.
 ";
 
 /// The columns beside the flag.

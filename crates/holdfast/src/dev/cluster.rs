@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/dev.json              nodes, ports, keys (mode 0600)
 //! DIR/lock                  locked while nodes are being started or stopped
+//! DIR/env-file-path         where the last --env-file was written
 //! DIR/tls/                  certificates, with --tls
 //! DIR/node-I/config.toml    configuration of node I (mode 0600: it holds the keys)
 //! DIR/node-I/process.json   the process that runs node I, see `process.rs`
@@ -262,7 +263,7 @@ pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
     written.map_err(write_failed)
 }
 
-fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
+pub fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
     std::fs::canonicalize(dir).map_err(|error| Failure::io(format!("{} cannot be found", dir.display()), &error))
 }
 

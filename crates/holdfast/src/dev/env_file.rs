@@ -5,11 +5,33 @@
 
 use std::path::Path;
 
-use crate::dev::cluster::{DevCluster, write_secret};
+use crate::dev::cluster::{DevCluster, absolute, write_secret};
+use crate::dev::node::DevNode;
 use crate::failure::Failure;
 
+/// The file in the cluster's directory that holds the absolute path of the environment file.
+const PATH_FILE: &str = "env-file-path";
+
 pub fn write(path: &Path, cluster: &DevCluster, pids: &[i32]) -> Result<(), Failure> {
-    write_secret(path, &text(cluster, pids))
+    write_secret(path, &text(cluster, pids))?;
+    write_secret(&cluster.dir.join(PATH_FILE), &absolute(path)?.to_string_lossy())
+}
+
+/// Writes the process that each node had last into the environment file, and keeps the other lines.
+/// A file that was removed, or that another cluster has written since, is left alone.
+pub fn update_pids(cluster: &DevCluster) -> Result<(), Failure> {
+    let path = std::fs::read_to_string(cluster.dir.join(PATH_FILE)).unwrap_or_default();
+    let old = std::fs::read_to_string(&path).unwrap_or_default();
+    let old_line = old.lines().find(|line| line.starts_with("export HOLDFAST_PIDS="));
+    let pid = |node: &DevNode| Some(node.last_process()?.pid.to_string());
+    let pids: Option<Vec<String>> = cluster.nodes().iter().map(pid).collect();
+    match (old_line, pids) {
+        (Some(old_line), Some(pids)) if old.contains(&cluster.state.access_key) => {
+            let new_line = format!("export HOLDFAST_PIDS={}", pids.join(","));
+            write_secret(Path::new(&path), &old.replacen(old_line, &new_line, 1))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn text(cluster: &DevCluster, pids: &[i32]) -> String {

@@ -94,6 +94,10 @@ impl DevNode {
         if state.unsafe_no_sync {
             lines.push("unsafe_no_sync = true".to_owned());
         }
+        // No load balancer stands before a test cluster.
+        if !state.settings.iter().any(|line| line.starts_with("shutdown_delay_s")) {
+            lines.push("shutdown_delay_s = 0".to_owned());
+        }
         lines.extend(state.settings.iter().cloned());
         lines.push(String::new());
         lines.join("\n")
@@ -134,6 +138,7 @@ mod tests {
             let config = crate::config::resolve(settings).expect("valid");
             assert_eq!(config.rest_advertise, "https://127.0.0.1:9011");
             assert!(config.unsafe_no_sync);
+            assert!(config.shutdown_delay.is_zero());
         }
     }
 }

@@ -54,9 +54,12 @@ impl NodeProcess {
 impl DevNode {
     /// `None` if the node does not run.
     pub fn process(&self) -> Option<NodeProcess> {
-        let text = std::fs::read_to_string(self.dir.join("process.json")).ok()?;
-        let name: NodeProcess = serde_json::from_str(&text).ok()?;
-        name.runs(&self.config()).then_some(name)
+        self.last_process().filter(|process| process.runs(&self.config()))
+    }
+
+    /// The process that was started last for this node. It may have ended.
+    pub fn last_process(&self) -> Option<NodeProcess> {
+        serde_json::from_str(&std::fs::read_to_string(self.dir.join("process.json")).ok()?).ok()
     }
 
     pub fn write_process(&self, process: &NodeProcess) -> Result<(), Failure> {

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::print::Printer;
 use crate::config::LostDiskAction;
 use crate::dev::cluster::{DevCluster, DevLock};
+use crate::dev::env_file;
 use crate::dev::node::{BootstrapRole, DevNode};
 use crate::dev::process::NodeProcess;
 use crate::dev::readiness::{ReadinessProbe, ended_while_starting};
@@ -81,6 +82,9 @@ pub async fn one(dir: &Path, index: usize, disk_lost: Option<LostDiskAction>, js
     }
     check_ports(&node)?;
     let started = start_node(&cluster, node, &mut None, disk_lost).await?;
+    // This comes before the wait, because the process stays even if it does not become ready.
+    env_file::update_pids(&cluster)
+        .map_err(|failure| failure.changes(Changes::Partial("the node was started".to_owned())))?;
     ReadinessProbe::new(&cluster)?
         .wait(&cluster, &started.node, &started.process)
         .await?;

@@ -91,6 +91,18 @@ pub struct GatewayArgs {
     /// machine's, 64MiB to 2GiB]
     #[arg(long, env = "HOLDFAST_BODY_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub body_memory: Option<ByteSize>,
+    /// Seconds after SIGTERM for which /health/ready answers 503 while requests are still served
+    /// [default: 5]
+    ///
+    /// Choose more than your load balancer needs to notice. SIGINT does not wait, and a second
+    /// signal ends the wait.
+    #[arg(
+        long,
+        env = "HOLDFAST_SHUTDOWN_DELAY_S",
+        value_name = "SECONDS",
+        help_heading = "Limits"
+    )]
+    pub shutdown_delay_s: Option<u64>,
     /// Format of log lines [default: plain on a terminal, json elsewhere]
     #[arg(long, env = "HOLDFAST_LOG_FORMAT", value_name = "FORMAT", help_heading = "Log")]
     pub log_format: Option<LogFormat>,
@@ -114,6 +126,7 @@ impl GatewayArgs {
             admin_token: self.admin_token.clone(),
             connections_max: self.connections_max,
             body_memory: self.body_memory,
+            shutdown_delay_s: self.shutdown_delay_s,
             log_format: self.log_format,
             log: self.log.clone(),
             ..NodeSettings::default()

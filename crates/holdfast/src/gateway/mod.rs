@@ -18,7 +18,7 @@ use crate::config::{self, NODE_PORT, ServerConfig};
 use crate::failure::Failure;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
-use crate::server::signals::{SignalRequest, Signals};
+use crate::server::signals::Signals;
 use join::TokenSource;
 
 /// Runs `gateway`.
@@ -85,9 +85,8 @@ async fn run_gateway(
         gateway = %admitted.gateway, cluster = %admitted.cluster, s3 = config.s3_advertise, rest = config.rest_advertise,
         "ready to serve"
     );
-    while signals.next().await == SignalRequest::ReloadCertificate {
-        frontends.reload_certificate();
-    }
+    let request = frontends.serve_until_stop(&mut signals).await;
+    frontends.delay_stop(request, config.shutdown_delay, &mut signals).await;
     frontends
         .drain(|| {
             let _ = end_events.send(true);

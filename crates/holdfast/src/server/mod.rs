@@ -37,7 +37,7 @@ use crate::failure::{Changes, Exit, Failure};
 use client_limits::ClientLimits;
 use data_dir::DataDir;
 use service::RunningFrontends;
-use signals::{SignalRequest, Signals};
+use signals::Signals;
 
 /// The file with the join token, in the data directory of a founder.
 pub const JOIN_TOKEN_FILE: &str = "join-token";
@@ -191,14 +191,16 @@ async fn serve(
         s3 = config.s3_advertise, rest = config.rest_advertise, node_address = config.node_advertise,
         "ready to serve"
     );
-    let reason = loop {
-        tokio::select! {
-            request = signals.next() => match request {
-                SignalRequest::Stop => break Ok(NodeEnd::Requested),
-                SignalRequest::ReloadCertificate => frontends.reload_certificate(),
-            },
-            _ = end.changed() => break stop_reason(&end),
+    let reason = tokio::select! {
+        request = frontends.serve_until_stop(signals) => {
+            // A node that fails during the delay can serve nothing, and must not restart either.
+            tokio::select! {
+                () = frontends.delay_stop(request, config.shutdown_delay, signals) => {}
+                _ = end.changed() => {}
+            }
+            Ok(NodeEnd::Requested)
         }
+        _ = end.changed() => stop_reason(&end),
     };
     frontends.drain(|| node.end_event_streams()).await;
     reason

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_api::serve::{ApiConfig, ApiLimits, Frontends, TlsReloader};
+use holdfast_api::serve::{ApiConfig, ApiLimits, Frontends, ShutdownSignal, TlsReloader};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tracing::{error, info};
@@ -11,10 +11,11 @@ use tracing::{error, info};
 use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
 use crate::server::client_limits::{self, ClientLimits};
+use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{logging, machine, signals};
 
-/// How long running requests may take to finish after a request to stop. Most supervisors kill a
-/// process after 30 s, and the last sync needs some of them.
+/// How long running requests may take to finish after the ports have closed. Most supervisors kill
+/// a process after 30 s, and the shutdown delay and the last sync need some of them.
 const DRAIN: Duration = Duration::from_secs(20);
 
 /// Runs a service until it ends. A failure is logged where the log is JSON, since its readers see
@@ -71,20 +72,49 @@ pub fn api_config(
 pub struct RunningFrontends {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
+    shutdown: ShutdownSignal,
     tls: Option<TlsReloader>,
 }
 
 impl RunningFrontends {
     pub fn start(frontends: Frontends) -> Self {
-        let tls = frontends.tls_reloader();
+        let (shutdown, tls) = (frontends.shutdown_signal(), frontends.tls_reloader());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(frontends.run(async move {
             let _ = stopped.await;
         }));
-        Self { stop, task, tls }
+        Self {
+            stop,
+            task,
+            shutdown,
+            tls,
+        }
     }
 
-    pub fn reload_certificate(&self) {
+    /// Serves until a signal asks to stop, and returns that request.
+    pub async fn serve_until_stop(&self, signals: &mut Signals) -> SignalRequest {
+        loop {
+            match signals.next().await {
+                SignalRequest::ReloadCertificate => self.reload_certificate(),
+                stop => return stop,
+            }
+        }
+    }
+
+    /// After SIGTERM, goes on serving for `delay` while readiness checks fail, so that no load
+    /// balancer sends a request to a closed port. Another signal ends the wait.
+    pub async fn delay_stop(&self, request: SignalRequest, delay: Duration, signals: &mut Signals) {
+        if request == SignalRequest::StopAfterDelay && !delay.is_zero() {
+            self.shutdown.announce();
+            info!(
+                delay_s = delay.as_secs(),
+                "stopping soon: readiness checks fail, and requests are still served"
+            );
+            let _ = tokio::time::timeout(delay, self.serve_until_stop(signals)).await;
+        }
+    }
+
+    fn reload_certificate(&self) {
         match self.tls.as_ref().map(TlsReloader::reload) {
             None => info!("SIGHUP: there is no certificate to read again"),
             Some(Ok(())) => info!("SIGHUP: certificate and key were read again; new connections use them"),

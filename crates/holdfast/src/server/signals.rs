@@ -13,6 +13,9 @@ pub struct Signals {
 /// What a signal asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SignalRequest {
+    /// From a supervisor, so a load balancer may still send requests.
+    StopAfterDelay,
+    /// From a person at a terminal.
     Stop,
     ReloadCertificate,
 }
@@ -37,7 +40,7 @@ impl Signals {
 
     pub async fn next(&mut self) -> SignalRequest {
         tokio::select! {
-            _ = self.term.recv() => SignalRequest::Stop,
+            _ = self.term.recv() => SignalRequest::StopAfterDelay,
             _ = self.int.recv() => SignalRequest::Stop,
             _ = self.hup.recv() => SignalRequest::ReloadCertificate,
         }

@@ -128,7 +128,7 @@ fn body(length: usize) -> Vec<u8> {
     bytes
 }
 
-fn wait_until(mut happened: impl FnMut() -> bool) {
+pub fn wait_until(mut happened: impl FnMut() -> bool) {
     for _ in 0..500 {
         if happened() {
             return;
@@ -144,7 +144,7 @@ fn kill_9(pid: &str) {
 
 #[test]
 fn three_nodes_keep_a_file_while_one_is_killed_and_comes_back() {
-    let cluster = Cluster::start("lifecycle", 3, &[]);
+    let mut cluster = Cluster::start("lifecycle", 3, &[]);
     let pids = cluster.list("HOLDFAST_PIDS");
     assert_eq!(pids.len(), 3);
     assert!(cluster.dev("status").status.success());
@@ -174,6 +174,10 @@ fn three_nodes_keep_a_file_while_one_is_killed_and_comes_back() {
 
     let output = cluster.dev("start-node 1");
     assert!(output.status.success(), "{}", stderr(&output));
+    cluster.read_environment();
+    let said = stdout(&output);
+    let new_pid = said.split_whitespace().last().expect("the id of the process");
+    assert_eq!(cluster.list("HOLDFAST_PIDS"), [&pids[0], new_pid, &pids[2]]);
     let back = &cluster.list("HOLDFAST_S3_ENDPOINTS")[1];
     assert_eq!(
         cluster.run(&format!("cat hf://kelp/note --endpoint {back}")),
@@ -396,4 +400,14 @@ fn a_damaged_chunk_is_healed_after_a_read_finds_it() {
     assert!(std::fs::read(&copy).expect("reads") == original, "the copy differs");
     assert!(cluster.log(0).contains("checksum does not match"), "{}", cluster.log(0));
     wait_until(|| find(&node, sample).is_some());
+}
+
+#[test]
+fn start_node_leaves_the_environment_file_of_another_cluster_alone() {
+    let cluster = Cluster::start("foreign-env", 1, &[]);
+    assert!(cluster.dev("stop").status.success());
+    let foreign = "export HOLDFAST_PIDS=4711\nexport AWS_ACCESS_KEY_ID=OTHER\n";
+    let file = cluster.scratch.write("env", foreign);
+    assert!(cluster.dev("start-node 0").status.success());
+    assert_eq!(std::fs::read_to_string(file).expect("reads"), foreign);
 }

@@ -5,3 +5,4 @@ mod command_line;
 mod joining;
 mod scratch;
 mod server;
+mod shutdown;

@@ -40,6 +40,7 @@ fn settings_come_from_flags_then_environment_then_file_then_defaults() {
     assert_eq!(setting(&shown, "name"), "environment");
     assert_eq!(setting(&shown, "region"), "file");
     assert_eq!(setting(&shown, "s3_bind"), "127.0.0.1:9000");
+    assert_eq!(setting(&shown, "shutdown_delay_s"), "5");
 }
 
 #[test]
