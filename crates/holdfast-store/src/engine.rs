@@ -18,7 +18,7 @@ use bytes::Bytes;
 use holdfast_core::ids::{ChunkId, Partition};
 use holdfast_core::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
 
-use crate::chunks::{ChunkAppender, ChunkReader, ReadJob, RemoveJob, SegmentFiles, WriteJob};
+use crate::chunks::{CachedRead, ChunkAppender, ChunkRange, ChunkReader, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{entry_range, header_of, recover};
 use crate::completions::Completions;
 use crate::data_dir::DataDir;
@@ -45,6 +45,7 @@ struct Shared {
     syncer: Arc<Syncer>,
     appender: Arc<ChunkAppender>,
     reader: Arc<ChunkReader>,
+    completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
     /// The number of the last batch. Locked while a batch is written, so that numbers follow the
     /// order of the journal.
@@ -102,13 +103,14 @@ impl Engine {
             Arc::clone(&completions),
             disk,
         ));
-        let reader = Arc::new(ChunkReader::new(options, files, Arc::clone(&rows), completions));
+        let reader = Arc::new(ChunkReader::new(options, files, Arc::clone(&rows)));
         let shared = Arc::new(Shared {
             rows,
             space,
             syncer,
             appender,
             reader,
+            completions,
             loss,
             last_write: Mutex::new(0),
             _data_dir: data_dir,
@@ -124,6 +126,22 @@ impl Engine {
             threads: Arc::new(threads),
             shared,
         })
+    }
+
+    /// Reads a range of a chunk on this thread, if the page cache has it. The lookup in the index
+    /// may wait for the disk, as the read of any row may.
+    #[must_use]
+    pub fn read_cached(&self, range: ChunkRange) -> CachedRead {
+        self.shared.reader.read_cached(range)
+    }
+
+    /// Like [`Storage::read_chunk`], but the result goes to `on_read` and not to the completions.
+    pub fn read_in_background(
+        &self,
+        range: ChunkRange,
+        on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
+    ) {
+        self.shared.reader.push(range, Box::new(on_read));
     }
 
     /// Counters since the store was opened.
@@ -235,13 +253,14 @@ impl Storage for Engine {
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
-        self.shared.reader.push(ReadJob {
-            token,
+        let completions = Arc::clone(&self.shared.completions);
+        let range = ChunkRange {
             partition,
             id,
             from,
             length,
-        });
+        };
+        self.read_in_background(range, move |result| completions.chunk_read(token, result));
     }
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {

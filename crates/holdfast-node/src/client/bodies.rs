@@ -1,20 +1,17 @@
-//! Bodies on their way in and out. An upload is cut into chunks while it arrives, with a few chunks
-//! in flight. A download is read range by range, with one range ahead. Memory does not grow with
-//! the size of the object.
+//! Cuts an upload into chunks while it arrives, with a few chunks in flight. Memory does not grow
+//! with the size of the object.
 
 use std::collections::VecDeque;
 use std::future::Future;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use holdfast_core::bucket::BucketSettings;
-use holdfast_core::content::{BodyForm, CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
+use holdfast_core::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
 use holdfast_core::ids::{ChunkId, ObjectKey, PartId, RequestId};
-use holdfast_core::request::{Answer, ReadChunk, ReadFault, Request, StateChange, WriteChunk, WriteError, WriteFault};
-use holdfast_core::wire::rows::decode_manifest;
+use holdfast_core::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
 
 use super::ClusterClient;
 use super::body_memory::MemoryPermit;
@@ -26,11 +23,6 @@ use crate::runtime::random_u128;
 const CHUNKS_IN_FLIGHT: usize = 2;
 /// How long a chunk may take to be synced on W nodes, in milliseconds.
 const CHUNK_DEADLINE_MS: u32 = 60_000;
-/// How long to try to read a range of a chunk, in milliseconds.
-const RANGE_DEADLINE_MS: u32 = 20_000;
-/// Bytes read at a time: enough to make the cost of a request small, few enough that many streams
-/// fit in memory.
-const RANGE_BYTES: u32 = 1024 * 1024;
 /// How long a part may wait for its upload to complete, in milliseconds. Longer than an upload may
 /// stay open (rule D10).
 const PART_COMMIT_MS: u64 = 8 * 24 * 3600 * 1000;
@@ -248,215 +240,7 @@ const fn unchanged(fault: WriteFault) -> WriteError {
     }
 }
 
-/// A range of one chunk.
-#[derive(Clone, Copy, Debug)]
-struct Piece {
-    id: ChunkId,
-    from: u32,
-    length: u32,
-}
-
-/// A read in progress.
-type Reading = Pin<Box<dyn Future<Output = Result<Bytes, ReadFault>> + Send>>;
-
-/// Reads a range of a body, piece by piece.
-pub struct BodyReader {
-    client: ClusterClient,
-    settings: BucketSettings,
-    pieces: VecDeque<Piece>,
-    /// An inline body, which needs no disk, or an error.
-    ready: Option<Result<Bytes, ReadFault>>,
-    ahead: Option<(u32, Reading)>,
-    /// Memory for the range that is read. Reserved with the first one.
-    memory: Option<MemoryPermit>,
-    memory_ahead: Option<MemoryPermit>,
-}
-
-impl BodyReader {
-    /// A reader of `range` of a body. `form` is that of the object's version, `row` the version's
-    /// body row.
-    #[must_use]
-    pub fn new(
-        client: &ClusterClient,
-        settings: BucketSettings,
-        form: BodyForm,
-        row: &Bytes,
-        range: Range<u64>,
-    ) -> Self {
-        let mut reader = Self::of(client, settings, VecDeque::new());
-        match form {
-            BodyForm::Empty => {}
-            BodyForm::Inline { .. } => {
-                let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(row.len());
-                let (from, to) = (within(range.start), within(range.end));
-                reader.ready = Some(Ok(row.slice(from.min(to)..to))).filter(|_| from < to);
-            }
-            BodyForm::Manifest { .. } => match decode_manifest(row) {
-                Ok(manifest) => reader.pieces = pieces(&manifest, range).collect(),
-                Err(_) => reader.ready = Some(Err(ReadFault::Damaged)),
-            },
-        }
-        reader
-    }
-
-    /// A reader of `range` of one part. No object version need refer to the part.
-    #[must_use]
-    pub fn part(client: &ClusterClient, settings: BucketSettings, part: ManifestPart, range: Range<u64>) -> Self {
-        let manifest = Manifest { parts: vec![part] };
-        Self::of(client, settings, pieces(&manifest, range).collect())
-    }
-
-    fn of(client: &ClusterClient, settings: BucketSettings, pieces: VecDeque<Piece>) -> Self {
-        Self {
-            client: client.clone(),
-            settings,
-            pieces,
-            ready: None,
-            ahead: None,
-            memory: None,
-            memory_ahead: None,
-        }
-    }
-
-    /// The next bytes. `None`: the end. Nothing follows after an error.
-    pub async fn next(&mut self) -> Option<Result<Bytes, ReadFault>> {
-        if let Some(ready) = self.ready.take() {
-            return Some(ready);
-        }
-        if let Err(fault) = self.reserve_memory().await {
-            self.pieces.clear();
-            return Some(Err(fault));
-        }
-        let (length, reading) = match self.ahead.take() {
-            Some(ahead) => ahead,
-            None => self.begin()?,
-        };
-        if self.memory_ahead.is_some() {
-            // The next piece is read while the client takes this one.
-            self.ahead = self.begin();
-        }
-        let result = match reading.await {
-            Ok(bytes) if bytes.len() == length as usize => Ok(bytes),
-            Ok(_) => Err(ReadFault::Damaged),
-            Err(fault) => Err(fault),
-        };
-        if result.is_err() {
-            self.pieces.clear();
-            self.ahead = None;
-        }
-        Some(result)
-    }
-
-    /// Reserves memory before the first range. As long as nothing was sent, the download can still
-    /// be refused with a reason.
-    async fn reserve_memory(&mut self) -> Result<(), ReadFault> {
-        let Some(first) = self.pieces.front().filter(|_| self.memory.is_none()) else {
-            return Ok(());
-        };
-        let next = self.pieces.get(1).map_or(0, |next| next.length);
-        let outgoing = &self.client.inner.bodies.outgoing;
-        let memory = outgoing.reserve((first.length + next / 2) as usize).await;
-        self.memory = Some(memory.ok_or(ReadFault::Overloaded)?);
-        if next > 0 {
-            self.memory_ahead = outgoing.try_reserve(RANGE_BYTES as usize);
-        }
-        Ok(())
-    }
-
-    fn begin(&mut self) -> Option<(u32, Reading)> {
-        let Piece { id, from, length } = self.pieces.pop_front()?;
-        let read = ReadChunk {
-            settings: self.settings,
-            id,
-            from,
-            length,
-        };
-        let client = self.client.clone();
-        let task = tokio::spawn(async move {
-            match client
-                .handle(RequestId(0), RANGE_DEADLINE_MS, Request::ReadChunk(read))
-                .await
-            {
-                Some(Answer::ChunkRead(bytes)) => Ok(bytes),
-                Some(Answer::ReadFailed(fault)) => Err(fault),
-                _ => Err(ReadFault::Overloaded),
-            }
-        });
-        Some((
-            length,
-            Box::pin(async move { task.await.unwrap_or(Err(ReadFault::Damaged)) }),
-        ))
-    }
-}
-
-/// Cuts a range of a body into pieces, each within one chunk.
-fn pieces(manifest: &Manifest, range: Range<u64>) -> impl Iterator<Item = Piece> + use<> {
-    let mut pieces = Vec::new();
-    let mut part_start = 0u64;
-    for part in &manifest.parts {
-        let part_end = part_start + part.size;
-        let mut at = range.start.max(part_start);
-        let end = range.end.min(part_end);
-        let chunk_bytes = u64::from(part.chunk_bytes.max(1));
-        while at < end {
-            let within = at - part_start;
-            let (index, from) = (within / chunk_bytes, within % chunk_bytes);
-            let length = (chunk_bytes - from).min(end - at).min(u64::from(RANGE_BYTES));
-            pieces.push(Piece {
-                id: ChunkId {
-                    part: part.id,
-                    index: index as u32,
-                },
-                from: from as u32,
-                length: length as u32,
-            });
-            at += length;
-        }
-        part_start = part_end;
-    }
-    pieces.into_iter()
-}
-
 fn unix_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.unwrap_or_default().as_millis() as u64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn manifest(sizes: &[u64]) -> Manifest {
-        let part = |(at, size): (usize, &u64)| ManifestPart {
-            id: PartId(at as u128),
-            number: at as u16 + 1,
-            size: *size,
-            chunk_bytes: 10,
-            checksums: Vec::new(),
-        };
-        Manifest {
-            parts: sizes.iter().enumerate().map(part).collect(),
-        }
-    }
-
-    #[test]
-    fn pieces_cover_exactly_the_range() {
-        let manifest = manifest(&[25, 0, 7]);
-        for from in 0..32 {
-            for to in from..=32 {
-                let total: u64 = pieces(&manifest, from..to).map(|piece| u64::from(piece.length)).sum();
-                assert_eq!(total, to - from);
-                assert!(pieces(&manifest, from..to).all(|piece| piece.from + piece.length <= 10));
-            }
-        }
-        let last: Vec<Piece> = pieces(&manifest, 24..27).collect();
-        assert_eq!(
-            (last[0].id.part, last[0].id.index, last[0].from, last[0].length),
-            (PartId(0), 2, 4, 1)
-        );
-        assert_eq!(
-            (last[1].id.part, last[1].id.index, last[1].from, last[1].length),
-            (PartId(2), 0, 0, 2)
-        );
-    }
 }

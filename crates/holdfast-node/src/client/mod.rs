@@ -6,6 +6,7 @@
 
 mod bodies;
 mod body_memory;
+mod body_reader;
 mod context_tokens;
 mod key_lookups;
 mod registry;
@@ -23,7 +24,8 @@ use holdfast_core::request::{Answer, ReadFault, Request};
 use crate::identity::ClusterSecret;
 use crate::runtime::{RootKey, random_u128};
 
-pub use bodies::{BodyReader, ChunkedWriter};
+pub use bodies::ChunkedWriter;
+pub use body_reader::{BodyReader, LocalChunks};
 pub use registry::{CreateBucket, CreateBucketOutcome, DeleteBucketFault};
 
 /// Carries out requests: a node's core, or a gateway that forwards them.
@@ -49,6 +51,11 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// `as_of` or later.
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         let _ = (entry, as_of);
+    }
+
+    /// The chunks that can be read without a request. A gateway has none.
+    fn local_chunks(&self) -> Option<&dyn LocalChunks> {
+        None
     }
 
     /// An id for a new part of this many chunks. If possible, the handler itself is a home of all

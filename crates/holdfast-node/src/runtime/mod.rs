@@ -15,6 +15,7 @@ mod datagram;
 mod direct_transfers;
 mod driver;
 mod events;
+mod local_chunks;
 mod membership;
 mod requests;
 mod shutdown;
@@ -70,6 +71,8 @@ pub struct RunningNode {
 struct Inner {
     /// The core and its store. Locked for one input at a time, never across an await.
     core: Mutex<Core>,
+    /// The same store, for reads of chunks that need no lock.
+    chunks: Engine,
     peers: OnceLock<PeerConnections>,
     gossip_socket: OnceLock<GossipSocket>,
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
@@ -148,6 +151,7 @@ impl RunningNode {
         let inner = Arc::new(Inner {
             registry: RwLock::new(node.registry()),
             entries_unreadable: AtomicU64::new(0),
+            chunks: engine.clone(),
             core: Mutex::new(Core { node, engine }),
             peers: OnceLock::new(),
             gossip_socket: OnceLock::new(),

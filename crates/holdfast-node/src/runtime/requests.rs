@@ -19,7 +19,7 @@ use holdfast_core::request::{
 use tokio::sync::oneshot;
 
 use super::{Inner, REQUESTS_MAX, RunningNode};
-use crate::client::{ClusterSize, RequestHandler};
+use crate::client::{ClusterSize, LocalChunks, RequestHandler};
 
 /// Chord lookups in flight.
 const LOOKUPS_MAX: usize = 256;
@@ -78,6 +78,10 @@ impl RequestHandler for Inner {
 
     fn registry(&self) -> Arc<Registry> {
         self.registry.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn local_chunks(&self) -> Option<&dyn LocalChunks> {
+        (!self.stopping.load(Ordering::Acquire)).then_some(self)
     }
 
     fn new_part_id(&self, n: u8, chunks: u32) -> PartId {

@@ -2,6 +2,7 @@
 //! running nodes: registry, gateways and changed addresses.
 
 mod address_changes;
+mod body_reads;
 mod cluster;
 mod cost;
 mod founding;

@@ -33,7 +33,8 @@ mod remove;
 pub(crate) use append::{ChunkAppender, Tail, WriteJob};
 pub(crate) use files::SegmentFiles;
 pub(crate) use index::{entry_range, header_of};
-pub(crate) use read::{ChunkReader, ReadJob};
+pub(crate) use read::ChunkReader;
+pub use read::{CachedRead, ChunkRange};
 pub(crate) use recover::recover;
 pub(crate) use remove::RemoveJob;
 

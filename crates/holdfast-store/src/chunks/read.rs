@@ -3,37 +3,56 @@
 //!
 //! A lookup may also wait for the disk, so it runs here and not on the caller's thread, which holds
 //! the lock of the node.
+//!
+//! A caller that holds no lock may read what the page cache has on its own thread
+//! ([`ChunkReader::read_cached`]). The bytes are then still in its processor's cache when it sends
+//! them.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSliceMut};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use holdfast_core::ids::{ChunkId, Partition};
-use holdfast_core::storage::{ChunkToken, ReadError};
+use holdfast_core::storage::ReadError;
+use rustix::io::{ReadWriteFlags, preadv2};
 use tracing::{error, warn};
 
 use super::{BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, index};
-use crate::completions::Completions;
 use crate::rows::{KeyspaceId, RowStore};
 
+/// A range of a chunk. What lies beyond the end of the chunk is cut off.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadJob {
-    pub token: ChunkToken,
+pub struct ChunkRange {
     pub partition: Partition,
     pub id: ChunkId,
     pub from: u32,
     pub length: u32,
 }
 
-#[derive(Debug, Default)]
+/// The result of a read that does not wait for the disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CachedRead {
+    /// The bytes, which have passed their checksums.
+    Hit(Bytes),
+    /// The index has the chunk, but only a read that waits can get the bytes.
+    Miss,
+    /// The chunk is absent or damaged. A read that waits tells which.
+    Unavailable,
+}
+
+/// Takes the result of a read, on a thread of the store.
+type OnRead = Box<dyn FnOnce(Result<Option<Bytes>, ReadError>) + Send>;
+
+#[derive(Default)]
 struct Queue {
-    jobs: VecDeque<ReadJob>,
+    jobs: VecDeque<(ChunkRange, OnRead)>,
     /// Refused at once. A thread reports them, because the engine must not call back from within a
     /// `Storage` method.
-    refused: VecDeque<ChunkToken>,
+    refused: VecDeque<OnRead>,
     sleeping: usize,
     stopping: bool,
     /// Whether anything was read since the engine was last idle.
@@ -43,8 +62,8 @@ struct Queue {
 }
 
 enum Task {
-    Read(ReadJob),
-    Refuse(ChunkToken),
+    Read(ChunkRange, OnRead),
+    Refuse(OnRead),
     Idle,
 }
 
@@ -58,16 +77,10 @@ pub(crate) struct ChunkReader {
     on_idle: fn(),
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
-    completions: Arc<dyn Completions>,
 }
 
 impl ChunkReader {
-    pub(crate) fn new(
-        options: &crate::Options,
-        files: Arc<SegmentFiles>,
-        rows: Arc<RowStore>,
-        completions: Arc<dyn Completions>,
-    ) -> Self {
+    pub(crate) fn new(options: &crate::Options, files: Arc<SegmentFiles>, rows: Arc<RowStore>) -> Self {
         Self {
             queue: Mutex::default(),
             wake: Condvar::new(),
@@ -76,18 +89,17 @@ impl ChunkReader {
             on_idle: options.on_idle,
             files,
             rows,
-            completions,
         }
     }
 
     /// Adds a read to the queue, without waiting for the disk.
-    pub(crate) fn push(&self, job: ReadJob) {
+    pub(crate) fn push(&self, range: ChunkRange, on_read: OnRead) {
         let mut queue = self.queue();
         queue.worked = true;
         if queue.jobs.len() >= self.queue_count_max {
-            queue.refused.push_back(job.token);
+            queue.refused.push_back(on_read);
         } else {
-            queue.jobs.push_back(job);
+            queue.jobs.push_back((range, on_read));
         }
         if queue.sleeping > 0 {
             self.wake.notify_one();
@@ -117,14 +129,11 @@ impl ChunkReader {
         let mut idle_count = 0;
         while let Some(task) = self.take(&mut idle_count) {
             match task {
-                Task::Read(job) => {
-                    let result = self.read(&job);
-                    self.completions.chunk_read(job.token, result);
-                }
+                Task::Read(range, on_read) => on_read(self.read(range)),
                 Task::Idle => (self.on_idle)(),
-                Task::Refuse(refused) => {
+                Task::Refuse(on_read) => {
                     self.log_refusal();
-                    self.completions.chunk_read(refused, Err(ReadError::Overloaded));
+                    on_read(Err(ReadError::Overloaded));
                 }
             }
         }
@@ -151,11 +160,11 @@ impl ChunkReader {
             if queue.stopping {
                 return None;
             }
-            if let Some(token) = queue.refused.pop_front() {
-                return Some(Task::Refuse(token));
+            if let Some(on_read) = queue.refused.pop_front() {
+                return Some(Task::Refuse(on_read));
             }
-            if let Some(job) = queue.jobs.pop_front() {
-                return Some(Task::Read(job));
+            if let Some((range, on_read)) = queue.jobs.pop_front() {
+                return Some(Task::Read(range, on_read));
             }
             if *idle_count < queue.idle_count {
                 *idle_count = queue.idle_count;
@@ -167,12 +176,29 @@ impl ChunkReader {
         }
     }
 
-    fn read(&self, job: &ReadJob) -> Result<Option<Bytes>, ReadError> {
-        let (partition, id) = (job.partition, job.id);
+    /// Reads a range if the page cache has all of it.
+    pub(crate) fn read_cached(&self, range: ChunkRange) -> CachedRead {
+        let Ok(Some(location)) = locate(&self.rows, range.partition, range.id) else {
+            return CachedRead::Unavailable;
+        };
+        let Ok(file) = self.files.get(location.segment) else {
+            return CachedRead::Unavailable;
+        };
+        let mut blocks = Blocks::around(&location, range.from, range.length);
+        let buffers = &mut [IoSliceMut::new(&mut blocks.bytes)];
+        // A file system that does not know the flag fails here, so all its reads wait.
+        if preadv2(&file, buffers, blocks.place, ReadWriteFlags::NOWAIT) != Ok(blocks.bytes.len()) {
+            return CachedRead::Miss;
+        }
+        blocks.verify().map_or(CachedRead::Unavailable, CachedRead::Hit)
+    }
+
+    fn read(&self, range: ChunkRange) -> Result<Option<Bytes>, ReadError> {
+        let (partition, id) = (range.partition, range.id);
         let Some(location) = locate(&self.rows, partition, id)? else {
             return Ok(None);
         };
-        match read_range(&self.files, &location, job.from, job.length) {
+        match read_range(&self.files, &location, range.from, range.length) {
             // The chunk is being removed, or was removed meanwhile, so it is missing, not damaged.
             Err(_)
                 if self.files.being_removed.contains(partition, id)
@@ -214,20 +240,14 @@ pub(super) fn read_range(
     from: u32,
     length: u32,
 ) -> Result<Bytes, ReadError> {
-    let end = location.header.length as usize;
-    let from = (from as usize).min(end);
-    let to = from.saturating_add(length as usize).min(end);
-    if from == to {
+    if length == 0 || from >= location.header.length {
         return Ok(Bytes::new());
     }
-    let first_block = from / BLOCK_BYTES;
-    let read_from = first_block * BLOCK_BYTES;
-    let read_to = to.next_multiple_of(BLOCK_BYTES).min(end);
-    let mut bytes = vec![0; read_to - read_from];
-    let place = location.body_offset() + read_from as u64;
+    let mut blocks = Blocks::around(location, from, length);
+    let place = blocks.place;
     let result = files
         .get(location.segment)
-        .and_then(|file| file.read_exact_at(&mut bytes, place));
+        .and_then(|file| file.read_exact_at(&mut blocks.bytes, place));
     if let Err(error) = result {
         error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
         return Err(match error.kind() {
@@ -236,11 +256,45 @@ pub(super) fn read_range(
             _ => ReadError::Io,
         });
     }
-    for (block, expected) in bytes.chunks(BLOCK_BYTES).zip(location.blocks.iter().skip(first_block)) {
-        if block_checksum(block) != *expected {
-            error!(segment = location.segment.0, place, id = ?location.header.id, "a chunk's checksum does not match");
-            return Err(ReadError::Corrupt);
+    blocks.verify().ok_or_else(|| {
+        error!(segment = location.segment.0, place, id = ?location.header.id, "a chunk's checksum does not match");
+        ReadError::Corrupt
+    })
+}
+
+/// A buffer for the whole blocks that cover a range, because only whole blocks can be checked.
+struct Blocks<'a> {
+    bytes: Vec<u8>,
+    /// Offset of the first block in the segment.
+    place: u64,
+    /// Checksums from the first block on.
+    checksums: &'a [u64],
+    /// The range within `bytes`.
+    wanted: Range<usize>,
+}
+
+impl<'a> Blocks<'a> {
+    fn around(location: &'a ChunkLocation, from: u32, length: u32) -> Self {
+        let end = location.header.length as usize;
+        let from = (from as usize).min(end);
+        let to = from.saturating_add(length as usize).min(end);
+        let first_block = from / BLOCK_BYTES;
+        let start = first_block * BLOCK_BYTES;
+        Self {
+            bytes: vec![0; to.next_multiple_of(BLOCK_BYTES).min(end) - start],
+            place: location.body_offset() + start as u64,
+            checksums: location.blocks.get(first_block..).unwrap_or_default(),
+            wanted: from - start..to - start,
         }
     }
-    Ok(Bytes::from(bytes).slice(from - read_from..to - read_from))
+
+    /// The bytes of the range. `None`: a block is damaged.
+    fn verify(self) -> Option<Bytes> {
+        let mut expected = self.checksums.iter();
+        let is_intact = self
+            .bytes
+            .chunks(BLOCK_BYTES)
+            .all(|block| expected.next() == Some(&block_checksum(block)));
+        is_intact.then(|| Bytes::from(self.bytes).slice(self.wanted))
+    }
 }
