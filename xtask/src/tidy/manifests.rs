@@ -29,6 +29,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["holdfast-core", "holdfast-store", "holdfast-node", "holdfast-api"],
     ),
     ("holdfast-bench", &[]),
+    ("holdfast-digest", &[]),
     ("holdfast-models", &[]),
     ("holdfast-s3", &[]),
 ];

@@ -1,0 +1,162 @@
+//! MD5 and SHA-256 of a body in one pass, for little more than the cost of MD5 alone.
+//!
+//! A signed S3 upload needs both: MD5 for the ETag, SHA-256 for the signature. Each step of MD5
+//! waits for the one before and uses only integer units, while the SHA instructions use only vector
+//! units. So a processor runs both at once if their instructions alternate, which is known as
+//! function stitching. Calling two libraries in turn, block by block, gains nearly nothing
+//! (bench/README.md).
+//!
+//! **Weak:** only x86-64 with SHA instructions gains. Elsewhere two libraries run in turn.
+#![deny(unsafe_code)]
+
+#[cfg(target_arch = "x86_64")]
+#[expect(
+    unsafe_code,
+    reason = "processor features and compiler barriers have no safe interface"
+)]
+mod x86_64;
+
+use md5_many::{Digest, Md5};
+use sha2::Sha256;
+
+#[cfg(target_arch = "x86_64")]
+use x86_64::detect;
+
+#[cfg(not(target_arch = "x86_64"))]
+fn detect() -> Option<Compress> {
+    None
+}
+
+const BLOCK_BYTES: usize = 64;
+type Block = [u8; BLOCK_BYTES];
+type Compress = fn(&mut State, &[Block]);
+
+#[derive(Clone, Copy)]
+struct State {
+    md5: [u32; 4],
+    sha256: [u32; 8],
+}
+
+const INITIAL: State = State {
+    md5: [0x67452301, 0xefcdab89, 0x98badcfe, 0x10325476],
+    sha256: [
+        0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19,
+    ],
+};
+
+/// The MD5 digest of a body in progress, and its SHA-256 if that is wanted.
+pub struct BodyHasher(Method);
+
+enum Method {
+    Separate(Md5, Option<Sha256>),
+    Stitched(Stitched),
+}
+
+impl BodyHasher {
+    #[must_use]
+    pub fn new(with_sha256: bool) -> Self {
+        Self(match detect().filter(|_| with_sha256) {
+            Some(compress) => Method::Stitched(Stitched {
+                compress,
+                state: INITIAL,
+                tail: [0; BLOCK_BYTES],
+                bytes: 0,
+            }),
+            None => Method::Separate(Md5::new(), with_sha256.then(Sha256::new)),
+        })
+    }
+
+    pub fn update(&mut self, piece: &[u8]) {
+        match &mut self.0 {
+            Method::Stitched(both) => both.update(piece),
+            Method::Separate(md5, sha256) => {
+                md5.update(piece);
+                if let Some(sha256) = sha256 {
+                    sha256.update(piece);
+                }
+            }
+        }
+    }
+
+    /// Returns MD5 and SHA-256.
+    #[must_use]
+    pub fn finish(self) -> ([u8; 16], Option<[u8; 32]>) {
+        match self.0 {
+            Method::Separate(md5, sha256) => (md5.finalize().into(), sha256.map(|sha256| sha256.finalize().into())),
+            Method::Stitched(both) => {
+                // The two paddings differ in the byte order of the length.
+                let md5 = both.padded(u64::to_le_bytes).md5.map(u32::to_le_bytes);
+                let sha256 = both.padded(u64::to_be_bytes).sha256.map(u32::to_be_bytes);
+                (joined(&md5), Some(joined(&sha256)))
+            }
+        }
+    }
+}
+
+fn joined<const BYTES: usize>(words: &[[u8; 4]]) -> [u8; BYTES] {
+    std::array::from_fn(|at| words.as_flattened()[at])
+}
+
+#[derive(Clone)]
+struct Stitched {
+    compress: Compress,
+    state: State,
+    /// The bytes after the last whole block.
+    tail: Block,
+    bytes: u64,
+}
+
+impl Stitched {
+    fn update(&mut self, mut piece: &[u8]) {
+        let filled = self.bytes as usize % BLOCK_BYTES;
+        self.bytes += piece.len() as u64;
+        if filled > 0 {
+            let taken = piece.len().min(BLOCK_BYTES - filled);
+            self.tail[filled..filled + taken].copy_from_slice(&piece[..taken]);
+            if filled + taken < BLOCK_BYTES {
+                return;
+            }
+            (self.compress)(&mut self.state, &[self.tail]);
+            piece = &piece[taken..];
+        }
+        let (blocks, tail) = piece.as_chunks();
+        (self.compress)(&mut self.state, blocks);
+        self.tail[..tail.len()].copy_from_slice(tail);
+    }
+
+    /// The state after the padding: a set bit, zeros, and the length in bits at the end of a block.
+    fn padded(&self, encode: fn(u64) -> [u8; 8]) -> State {
+        let zeros = (self.bytes + 9).wrapping_neg() as usize % BLOCK_BYTES;
+        let mut padded = self.clone();
+        padded.update(&[0x80]);
+        padded.update(&[0; BLOCK_BYTES][..zeros]);
+        padded.update(&encode(self.bytes.wrapping_mul(8)));
+        padded.state
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The stitched code is ours and the MD5 library is young, so both are compared with others.
+    #[test]
+    fn digests_match_other_implementations_for_all_lengths_and_piece_sizes() {
+        let body: Vec<u8> = (0..4_000_u32).flat_map(|at| Sha256::digest(at.to_le_bytes())).collect();
+        for length in (0..300).chain([4_095, 4_096, body.len()]) {
+            let body = &body[body.len() - length..];
+            let (md5, sha256) = (md5::Md5::digest(body).into(), Some(Sha256::digest(body).into()));
+            for step in [1, 63, 64, 65, 1_000, usize::MAX] {
+                let portable = BodyHasher(Method::Separate(Md5::new(), Some(Sha256::new())));
+                for (mut hasher, sha256) in [
+                    (BodyHasher::new(true), sha256),
+                    (portable, sha256),
+                    (BodyHasher::new(false), None),
+                ] {
+                    body.chunks(step).for_each(|piece| hasher.update(piece));
+                    assert_eq!(hasher.finish(), (md5, sha256), "{length} bytes by {step}");
+                }
+            }
+        }
+    }
+}
