@@ -12,11 +12,12 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use holdfast_core::content::CHUNK_BYTES;
+use holdfast_store::ALIGNMENT_BYTES;
 
 /// Capacity of each buffer.
-const BUFFER_BYTES: usize = CHUNK_BYTES as usize;
+const BUFFER_BYTES: usize = CHUNK_BYTES as usize + ALIGNMENT_BYTES;
 /// Shorter buffers come from the allocator, which handles them well.
 const POOLED_BYTES_MIN: usize = 256 << 10;
 /// Buffers kept. As many bodies as a node received and stored at once under the loads that were
@@ -25,15 +26,42 @@ const KEPT_COUNT_MAX: usize = 8;
 
 static POOL: Pool = Pool::new();
 
-/// An empty buffer with room for this many bytes.
-pub fn with_room(bytes: usize) -> Vec<u8> {
-    POOL.with_room(bytes)
+/// A body that is being collected.
+#[derive(Default)]
+pub struct BodyBuffer {
+    memory: Vec<u8>,
+    /// Where the body begins in `memory`.
+    start: usize,
 }
 
-/// Turns a filled buffer into shared bytes. Its memory is reused once the last reference is
-/// dropped.
-pub fn into_bytes(buffer: Vec<u8>) -> Bytes {
-    POOL.lend(buffer)
+impl BodyBuffer {
+    /// An empty buffer with room for this many bytes. A large body begins at `page_offset` within a
+    /// page of memory, so that the store need not copy it ([`holdfast_store::body_offset`]).
+    pub fn new(bytes: usize, page_offset: usize) -> Self {
+        let mut memory = POOL.with_room(bytes);
+        if memory.capacity() >= bytes + ALIGNMENT_BYTES {
+            memory.resize(page_offset.wrapping_sub(memory.as_ptr().addr()) % ALIGNMENT_BYTES, 0);
+        }
+        Self {
+            start: memory.len(),
+            memory,
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.memory.len() - self.start
+    }
+
+    pub fn extend_from_slice(&mut self, bytes: &[u8]) {
+        self.memory.extend_from_slice(bytes);
+    }
+
+    /// Turns the body into shared bytes. Its memory is reused once the last reference is dropped.
+    pub fn into_bytes(self) -> Bytes {
+        let mut bytes = POOL.lend(self.memory);
+        bytes.advance(self.start);
+        bytes
+    }
 }
 
 /// Releases the buffers that are kept.
@@ -101,7 +129,7 @@ impl Drop for Returning {
 
 #[cfg(test)]
 mod tests {
-    use super::{BUFFER_BYTES, KEPT_COUNT_MAX, POOLED_BYTES_MIN, Pool};
+    use super::{BUFFER_BYTES, BodyBuffer, KEPT_COUNT_MAX, POOLED_BYTES_MIN, Pool};
 
     #[test]
     fn a_buffer_returns_to_the_pool_when_its_last_slice_is_dropped() {
@@ -122,6 +150,17 @@ mod tests {
         let many: Vec<_> = (0..2 * KEPT_COUNT_MAX).map(|_| POOL.with_room(BUFFER_BYTES)).collect();
         many.into_iter().for_each(|buffer| drop(POOL.lend(buffer)));
         assert_eq!(POOL.kept().len(), KEPT_COUNT_MAX);
+    }
+
+    #[test]
+    fn a_large_body_begins_at_its_offset_in_a_page() {
+        let body = vec![7; super::CHUNK_BYTES as usize];
+        for offset in [0, 611, 4095] {
+            let mut buffer = BodyBuffer::new(body.len(), offset);
+            buffer.extend_from_slice(&body);
+            let bytes = buffer.into_bytes();
+            assert!(bytes == body && bytes.as_ptr().addr() % 4096 == offset, "{offset}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use holdfast_core::request::{Answer, Request, StateChange, WriteChunk, WriteErro
 
 use super::ClusterClient;
 use super::body_memory::MemoryPermit;
-use crate::buffers;
+use crate::buffers::BodyBuffer;
 use crate::runtime::random_u128;
 
 /// Chunks of one body in flight. Two keep the client and the disks busy at the same time; more
@@ -43,7 +43,9 @@ pub struct ChunkedWriter {
     commit_deadline_ms: u64,
     /// Whether a small body may stay in memory, to be stored in the object's row.
     may_inline: bool,
-    chunk: Vec<u8>,
+    /// The length that the client announced. `u64::MAX`: none.
+    length: u64,
+    chunk: BodyBuffer,
     /// A body that arrived in one piece, unchanged.
     whole: Option<Bytes>,
     size: u64,
@@ -81,7 +83,8 @@ impl ChunkedWriter {
             part: PartId(random_u128()),
             commit_deadline_ms: unix_ms() + commit_ms,
             may_inline,
-            chunk: Vec::new(),
+            length: u64::MAX,
+            chunk: BodyBuffer::default(),
             whole: None,
             size: 0,
             next_index: 0,
@@ -106,6 +109,7 @@ impl ChunkedWriter {
         if self.memory.is_some() || self.may_inline && length <= INLINE_BYTES_MAX as u64 {
             return Ok(());
         }
+        self.length = length;
         let bytes = length.min(u64::from(CHUNK_BYTES)) + length.min(OVERHEAD_BYTES);
         let memory = self.client.inner.bodies.incoming.reserve(bytes as usize).await;
         self.memory = Some(Arc::new(memory.ok_or(unchanged(WriteFault::Overloaded))?));
@@ -132,18 +136,18 @@ impl ChunkedWriter {
             return Ok(());
         }
         if let Some(first) = self.whole.take() {
-            self.chunk = buffers::with_room(CHUNK_BYTES as usize);
+            self.chunk = self.next_buffer();
             self.chunk.extend_from_slice(&first);
         }
         while !bytes.is_empty() {
-            if self.chunk.capacity() == 0 {
-                self.chunk = buffers::with_room(CHUNK_BYTES as usize);
+            if self.chunk.len() == 0 {
+                self.chunk = self.next_buffer();
             }
             let free = CHUNK_BYTES as usize - self.chunk.len();
             let taken = bytes.split_to(free.min(bytes.len()));
             self.chunk.extend_from_slice(&taken);
             if self.chunk.len() == CHUNK_BYTES as usize {
-                let chunk = buffers::into_bytes(std::mem::take(&mut self.chunk));
+                let chunk = std::mem::take(&mut self.chunk).into_bytes();
                 self.send_chunk(chunk).await?;
             }
         }
@@ -155,7 +159,7 @@ impl ChunkedWriter {
     pub async fn finish(mut self) -> Result<StoredBody, WriteError> {
         let rest = match self.whole.take() {
             Some(whole) => whole,
-            None => buffers::into_bytes(std::mem::take(&mut self.chunk)),
+            None => std::mem::take(&mut self.chunk).into_bytes(),
         };
         if self.next_index == 0 && self.may_inline && rest.len() <= INLINE_BYTES_MAX {
             return Ok(StoredBody::Inline(rest));
@@ -176,6 +180,15 @@ impl ChunkedWriter {
             manifest,
             commit_deadline_ms: self.commit_deadline_ms,
         })
+    }
+
+    fn next_buffer(&self) -> BodyBuffer {
+        let full = u64::from(CHUNK_BYTES);
+        let expected = self.length.saturating_sub(u64::from(self.next_index) * full).min(full);
+        BodyBuffer::new(
+            full as usize,
+            holdfast_store::body_offset(&self.owner, expected as usize),
+        )
     }
 
     /// Waits for all chunks in flight.

@@ -9,11 +9,12 @@
 
 use super::frame::{FrameError, FrameHeader, FrameKind, HEADER_BYTES, Hello, MESSAGE_BYTES_MAX, REFUSAL_BYTES_MAX};
 use super::handshake::HandshakeError;
+use super::payload_offset::page_offset;
 use super::record::{
     self, CONTENT_BYTES_MAX, OpenedRecord, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RecordError, RecordOpener,
     RecordSealer,
 };
-use crate::buffers;
+use crate::buffers::BodyBuffer;
 use bytes::Bytes;
 use std::io;
 use std::ops::Range;
@@ -212,7 +213,7 @@ enum Partial {
     Payload {
         header: FrameHeader,
         head: Bytes,
-        payload: Vec<u8>,
+        payload: BodyBuffer,
     },
 }
 
@@ -335,7 +336,10 @@ impl FrameReader {
                     if head.len() < header.head_bytes {
                         return Ok(None);
                     }
-                    let payload = buffers::with_room(header.payload_bytes);
+                    let payload = BodyBuffer::new(
+                        header.payload_bytes,
+                        page_offset(head, header.payload_bytes).unwrap_or(0),
+                    );
                     self.partial = Partial::Payload {
                         header: *header,
                         head: std::mem::take(head).into(),
@@ -354,7 +358,7 @@ impl FrameReader {
                     return Ok(Some(Frame {
                         kind,
                         head,
-                        payload: buffers::into_bytes(payload),
+                        payload: payload.into_bytes(),
                     }));
                 }
             }

@@ -30,6 +30,7 @@ mod handshake;
 mod log_limiter;
 mod node_connections;
 mod outbox;
+mod payload_offset;
 mod record;
 mod tls;
 

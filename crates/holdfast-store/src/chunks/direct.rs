@@ -6,6 +6,9 @@
 //! cache, because a direct write waits for the disk each time, while one sync waits for a whole
 //! group.
 //!
+//! The kernel takes whole pages. If the pages of a body in memory line up with those of its record,
+//! only the two ends of the body are copied. Any other body is copied piece by piece.
+//!
 //! A direct write alone is not durable: the disk may have it in its cache, and the file's new
 //! length may be lost. The group's fdatasync makes it durable, like any other record.
 //!
@@ -13,7 +16,7 @@
 //! record goes through the page cache.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -27,7 +30,8 @@ pub(super) const DIRECT_BYTES_MIN: u64 = 256 << 10;
 /// Bytes of one write: a body of 1 MiB with its header. Each write is a request to the disk, which
 /// is expensive in a virtual machine: a second one for the header cost 2 % of a put of 1 MiB.
 const PIECE_BYTES: usize = (1 << 20) + (64 << 10);
-const ALIGNMENT_BYTES: usize = ALIGNMENT as usize;
+/// What direct writes need of addresses, offsets and lengths.
+pub const ALIGNMENT_BYTES: usize = ALIGNMENT as usize;
 
 /// A segment opened for direct writes.
 #[derive(Debug)]
@@ -77,6 +81,9 @@ impl AlignedBuffer {
         if self.memory.is_empty() {
             *self = Self::new();
         }
+        if self.write_in_place(file, parts, offset) {
+            return Ok(());
+        }
         self.used = 0;
         for mut part in parts {
             while !part.is_empty() {
@@ -94,6 +101,28 @@ impl AlignedBuffer {
         self.memory[self.start + self.used..self.start + padded].fill(0);
         self.used = padded;
         self.flush(file, offset).map(|_| ())
+    }
+
+    /// Writes the whole pages of the body from where they are. Returns `false` if they do not line
+    /// up, or if not everything was written. The caller then writes the record again from copies,
+    /// which also reports the error of a disk that is full or broken.
+    fn write_in_place(&mut self, file: &DirectFile, [header, body]: [&[u8]; 2], offset: u64) -> bool {
+        let first_bytes = header.len().next_multiple_of(ALIGNMENT_BYTES);
+        let Some((front, rest)) = body.split_at_checked(first_bytes - header.len()) else {
+            return false;
+        };
+        if !rest.as_ptr().addr().is_multiple_of(ALIGNMENT_BYTES) {
+            return false;
+        }
+        let (pages, back) = rest.split_at(rest.len() - rest.len() % ALIGNMENT_BYTES);
+        let (first, last) = self.memory[self.start..].split_at_mut(first_bytes);
+        first[..header.len()].copy_from_slice(header);
+        first[header.len()..].copy_from_slice(front);
+        let last = &mut last[..back.len().next_multiple_of(ALIGNMENT_BYTES)];
+        last.fill(0);
+        last[..back.len()].copy_from_slice(back);
+        let written = rustix::io::pwritev(&file.0, &[&*first, pages, &*last].map(IoSlice::new), offset);
+        written == Ok(first.len() + pages.len() + last.len())
     }
 
     fn flush(&mut self, file: &DirectFile, offset: u64) -> io::Result<u64> {
@@ -125,6 +154,8 @@ mod tests {
         for length in [
             0,
             1,
+            3996,
+            3996 + 4096,
             4095,
             4096,
             4097,
@@ -132,16 +163,21 @@ mod tests {
             PIECE_BYTES,
             3 * PIECE_BYTES + 5,
         ] {
-            let body: Vec<u8> = (0..length).map(|i| (i % 251) as u8).collect();
+            let memory: Vec<u8> = (0..length + 8192).map(|i| (i % 251) as u8).collect();
             let (offset, header) = (8192, [7; 100]);
-            File::create(&path).expect("emptied");
-            buffer.write_all_at(&file, [&header, &body], offset).expect("written");
-            let read = std::fs::read(&path).expect("read");
-            let expected_length = (8192 + 100 + length).next_multiple_of(4096);
-            assert_eq!(read.len(), expected_length, "length {length}");
-            assert_eq!(read[8192..8292], header);
-            assert!(read[8292..8292 + length] == body[..], "length {length}");
-            assert!(read[8292 + length..].iter().all(|byte| *byte == 0));
+            for shift in [0, 1] {
+                let body = &memory[memory.as_ptr().align_offset(4096) + header.len() + shift..][..length];
+                let is_in_place = buffer.write_in_place(&file, [&header, body], offset);
+                assert_eq!(is_in_place, shift == 0 && length >= 3996, "length {length}");
+                File::create(&path).expect("emptied");
+                buffer.write_all_at(&file, [&header, body], offset).expect("written");
+                let read = std::fs::read(&path).expect("read");
+                let expected_length = (8192 + 100 + length).next_multiple_of(4096);
+                assert_eq!(read.len(), expected_length, "length {length}");
+                assert_eq!(read[8192..8292], header);
+                assert!(read[8292..8292 + length] == body[..], "length {length}");
+                assert!(read[8292 + length..].iter().all(|byte| *byte == 0));
+            }
         }
         std::fs::remove_dir_all(&directory).expect("removed");
     }

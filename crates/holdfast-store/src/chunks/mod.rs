@@ -31,10 +31,12 @@ mod recover;
 mod remove;
 
 pub(crate) use append::{ChunkAppender, Tail, WriteJob};
+pub use direct::ALIGNMENT_BYTES;
 pub(crate) use files::SegmentFiles;
 pub(crate) use index::{entry_range, header_of};
 pub(crate) use read::ChunkReader;
 pub use read::{CachedRead, ChunkRange};
+pub use record::body_offset;
 pub(crate) use recover::recover;
 pub(crate) use remove::RemoveJob;
 

@@ -57,8 +57,14 @@ pub(super) fn decode_segment_header(bytes: &[u8]) -> Option<SegmentIdentity> {
 }
 
 pub(super) fn header_bytes(header: &ChunkHeader) -> usize {
-    let blocks = (header.length as usize).div_ceil(BLOCK_BYTES);
-    FIXED_BYTES + header.owner.key.len() + blocks * 8 + CHECK_BYTES
+    body_offset(&header.owner, header.length as usize)
+}
+
+/// Where a body of this length begins in its record. If the address of a body in memory is the same
+/// modulo [`ALIGNMENT_BYTES`](crate::ALIGNMENT_BYTES), the body is written without a copy.
+#[must_use]
+pub fn body_offset(owner: &ObjectKey, length: usize) -> usize {
+    FIXED_BYTES + owner.key.len() + length.div_ceil(BLOCK_BYTES) * 8 + CHECK_BYTES
 }
 
 /// The header of a record. The body follows it directly.
