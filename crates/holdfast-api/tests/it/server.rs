@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdfast_api::serve::{ApiConfig, Frontends, TlsReloader};
+use holdfast_api::serve::{ApiConfig, Frontends, ShutdownSignal, TlsReloader};
 use holdfast_api::server::MemoryNode;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -17,6 +17,7 @@ pub struct Server {
     pub rest: SocketAddr,
     pub memory: MemoryNode,
     pub tls: Option<TlsReloader>,
+    pub shutdown: ShutdownSignal,
     stop: Option<oneshot::Sender<()>>,
     serving: Option<JoinHandle<()>>,
     runtime: Runtime,
@@ -50,6 +51,7 @@ impl Server {
             frontends.rest_addresses()[0],
             frontends.tls_reloader(),
         );
+        let shutdown = frontends.shutdown_signal();
         let (stop, stopped) = oneshot::channel();
         let serving = runtime.spawn(frontends.run(async {
             let _ = stopped.await;
@@ -59,6 +61,7 @@ impl Server {
             rest,
             memory,
             tls,
+            shutdown,
             stop: Some(stop),
             serving: Some(serving),
             runtime,

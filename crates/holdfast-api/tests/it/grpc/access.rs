@@ -97,6 +97,33 @@ fn health_needs_no_token_and_follows_the_node() {
 }
 
 #[test]
+fn an_announced_shutdown_fails_health_and_sends_clients_away_while_calls_are_served() {
+    let server = Server::start();
+    with_clients(&server, async |mut clients: Clients| {
+        let socket = tokio::net::TcpStream::connect(server.rest).await.unwrap();
+        let (mut idle, connection) = h2::client::handshake(socket).await.unwrap();
+        let connection = tokio::spawn(connection);
+        let live = http::Request::get("http://localhost/health/live").body(()).unwrap();
+        idle.send_request(live, true).unwrap().0.await.unwrap();
+        let mut health = HealthClient::new(clients.channel.clone());
+        let mut watch = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+        assert_eq!(watch.message().await.unwrap().unwrap().status, 1);
+        clients.create(v1::Conflict::default()).await;
+
+        server.shutdown.announce();
+        let soon = std::time::Duration::from_secs(10);
+        let (status, closed) = tokio::time::timeout(soon, async { (watch.message().await, connection.await) }).await.unwrap();
+        assert_eq!(status.unwrap().unwrap().status, 2);
+        closed.unwrap().expect("GOAWAY without an error");
+    });
+    with_clients(&server, async |mut clients: Clients| {
+        let checked = HealthClient::new(clients.channel.clone()).check(HealthCheckRequest::default()).await;
+        assert_eq!(checked.unwrap().into_inner().status, 2);
+        clients.put(header("late"), b"served").await.unwrap();
+    });
+}
+
+#[test]
 fn reflection_tells_what_there_is_to_call() {
     let server = Server::start();
     with_clients(&server, async |clients: Clients| {
