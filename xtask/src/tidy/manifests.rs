@@ -18,6 +18,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "holdfast-core",
             "holdfast-store",
             "holdfast-node",
+            "holdfast-digest",
             "holdfast-proto",
             "holdfast-s3",
         ],

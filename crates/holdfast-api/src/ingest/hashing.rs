@@ -2,10 +2,9 @@
 //! for large ones.
 
 use bytes::Bytes;
+use holdfast_digest::BodyHasher;
 use holdfast_s3::checksum::ChecksumHasher;
 use holdfast_s3::digests::{BodyDigests, DeclaredDigests};
-use md5_many::{Digest, Md5};
-use sha2::Sha256;
 use tokio::task::JoinHandle;
 
 use crate::operations::OperationError;
@@ -28,32 +27,30 @@ pub(super) enum Hashing {
 
 /// Digests in progress.
 pub(super) struct InPlace {
-    md5: Md5,
-    sha256: Option<Sha256>,
+    body: BodyHasher,
     checksum: Option<ChecksumHasher>,
 }
 
 impl InPlace {
     pub(super) fn new(declared: &DeclaredDigests) -> Self {
         Self {
-            md5: Md5::new(),
-            sha256: declared.sha256.map(|_| Sha256::new()),
+            body: BodyHasher::new(declared.sha256.is_some()),
             checksum: declared.algorithm.map(ChecksumHasher::new),
         }
     }
 
     pub(super) fn update(&mut self, piece: &[u8]) {
-        self.md5.update(piece);
-        self.sha256.iter_mut().for_each(|sha256| sha256.update(piece));
+        self.body.update(piece);
         if let Some(hasher) = &mut self.checksum {
             hasher.update(piece);
         }
     }
 
     pub(super) fn finish(self) -> BodyDigests {
+        let (md5, sha256) = self.body.finish();
         BodyDigests {
-            md5: self.md5.finalize().into(),
-            sha256: self.sha256.map(|sha256| sha256.finalize().into()),
+            md5,
+            sha256,
             checksum: self.checksum.map(ChecksumHasher::finish),
         }
     }
@@ -126,24 +123,5 @@ impl Offloaded {
         })
         .await
         .map_err(|_| OperationError::ShuttingDown)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Digest, InPlace};
-
-    /// The MD5 library is young and written in assembly, so it is compared with another one.
-    #[test]
-    fn digests_match_another_implementation_for_all_piece_sizes() {
-        let body: Vec<u8> = (0..5_000_u32).map(|at| ((at * at) >> 3) as u8).collect();
-        for length in (0..300).chain([4_095, 4_096, 4_999]) {
-            let expected: [u8; 16] = md5::Md5::digest(&body[..length]).into();
-            for step in [1, 63, 64, 65, 1_000, 5_000] {
-                let mut hashes = InPlace::new(&Default::default());
-                body[..length].chunks(step).for_each(|piece| hashes.update(piece));
-                assert_eq!(hashes.finish().md5, expected, "{length} bytes by {step}");
-            }
-        }
     }
 }

@@ -112,12 +112,16 @@ fn an_announced_shutdown_fails_health_and_sends_clients_away_while_calls_are_ser
 
         server.shutdown.announce();
         let soon = std::time::Duration::from_secs(10);
-        let (status, closed) = tokio::time::timeout(soon, async { (watch.message().await, connection.await) }).await.unwrap();
+        let (status, closed) = tokio::time::timeout(soon, async { (watch.message().await, connection.await) })
+            .await
+            .unwrap();
         assert_eq!(status.unwrap().unwrap().status, 2);
         closed.unwrap().expect("GOAWAY without an error");
     });
     with_clients(&server, async |mut clients: Clients| {
-        let checked = HealthClient::new(clients.channel.clone()).check(HealthCheckRequest::default()).await;
+        let checked = HealthClient::new(clients.channel.clone())
+            .check(HealthCheckRequest::default())
+            .await;
         assert_eq!(checked.unwrap().into_inner().status, 2);
         clients.put(header("late"), b"served").await.unwrap();
     });
