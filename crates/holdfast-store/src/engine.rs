@@ -18,7 +18,7 @@ use bytes::Bytes;
 use holdfast_core::ids::{ChunkId, Partition};
 use holdfast_core::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
 
-use crate::chunks::{CachedRead, ChunkAppender, ChunkRange, ChunkReader, RemoveJob, SegmentFiles, WriteJob};
+use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, ChunkSlice, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{entry_range, header_of, recover};
 use crate::completions::Completions;
 use crate::data_dir::DataDir;
@@ -131,14 +131,14 @@ impl Engine {
     /// Reads a range of a chunk on this thread, if the page cache has it. The lookup in the index
     /// may wait for the disk, as the read of any row may.
     #[must_use]
-    pub fn read_cached(&self, range: ChunkRange) -> CachedRead {
+    pub fn read_cached(&self, range: ChunkSlice) -> CachedRead {
         self.shared.reader.read_cached(range)
     }
 
     /// Like [`Storage::read_chunk`], but the result goes to `on_read` and not to the completions.
     pub fn read_in_background(
         &self,
-        range: ChunkRange,
+        range: ChunkSlice,
         on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
     ) {
         self.shared.reader.push(range, Box::new(on_read));
@@ -254,7 +254,7 @@ impl Storage for Engine {
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
         let completions = Arc::clone(&self.shared.completions);
-        let range = ChunkRange {
+        let range = ChunkSlice {
             partition,
             id,
             from,

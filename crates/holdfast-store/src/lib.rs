@@ -25,7 +25,7 @@ mod rows;
 mod space;
 mod sync;
 
-pub use chunks::{ALIGNMENT_BYTES, CachedRead, ChunkRange, body_offset};
+pub use chunks::{ALIGNMENT_BYTES, CachedRead, ChunkSlice, body_offset};
 pub use completions::{Completions, StoreFailure};
 pub use data_dir::store_exists;
 pub use engine::{Engine, Statistics};

@@ -6,15 +6,15 @@
 use bytes::Bytes;
 use holdfast_core::place::{chunk_position, partition_of};
 use holdfast_core::request::ReadChunk;
-use holdfast_store::{CachedRead, ChunkRange};
+use holdfast_store::{CachedRead, ChunkSlice};
 use tokio::sync::oneshot;
 
 use super::Inner;
 use crate::client::LocalChunks;
 
 impl Inner {
-    fn chunk_range(&self, read: &ReadChunk) -> ChunkRange {
-        ChunkRange {
+    fn chunk_range(&self, read: &ReadChunk) -> ChunkSlice {
+        ChunkSlice {
             partition: partition_of(chunk_position(read.id), self.cluster.layout.partition_bits()),
             id: read.id,
             from: read.from,

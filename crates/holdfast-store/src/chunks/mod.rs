@@ -35,7 +35,7 @@ pub use direct::ALIGNMENT_BYTES;
 pub(crate) use files::SegmentFiles;
 pub(crate) use index::{entry_range, header_of};
 pub(crate) use read::ChunkReader;
-pub use read::{CachedRead, ChunkRange};
+pub use read::{CachedRead, ChunkSlice};
 pub use record::body_offset;
 pub(crate) use recover::recover;
 pub(crate) use remove::RemoveJob;

@@ -26,7 +26,7 @@ use crate::rows::{KeyspaceId, RowStore};
 
 /// A range of a chunk. What lies beyond the end of the chunk is cut off.
 #[derive(Clone, Copy, Debug)]
-pub struct ChunkRange {
+pub struct ChunkSlice {
     pub partition: Partition,
     pub id: ChunkId,
     pub from: u32,
@@ -49,7 +49,7 @@ type OnRead = Box<dyn FnOnce(Result<Option<Bytes>, ReadError>) + Send>;
 
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<(ChunkRange, OnRead)>,
+    jobs: VecDeque<(ChunkSlice, OnRead)>,
     /// Refused at once. A thread reports them, because the engine must not call back from within a
     /// `Storage` method.
     refused: VecDeque<OnRead>,
@@ -62,7 +62,7 @@ struct Queue {
 }
 
 enum Task {
-    Read(ChunkRange, OnRead),
+    Read(ChunkSlice, OnRead),
     Refuse(OnRead),
     Idle,
 }
@@ -93,7 +93,7 @@ impl ChunkReader {
     }
 
     /// Adds a read to the queue, without waiting for the disk.
-    pub(crate) fn push(&self, range: ChunkRange, on_read: OnRead) {
+    pub(crate) fn push(&self, range: ChunkSlice, on_read: OnRead) {
         let mut queue = self.queue();
         queue.worked = true;
         if queue.jobs.len() >= self.queue_count_max {
@@ -177,7 +177,7 @@ impl ChunkReader {
     }
 
     /// Reads a range if the page cache has all of it.
-    pub(crate) fn read_cached(&self, range: ChunkRange) -> CachedRead {
+    pub(crate) fn read_cached(&self, range: ChunkSlice) -> CachedRead {
         let Ok(Some(location)) = locate(&self.rows, range.partition, range.id) else {
             return CachedRead::Unavailable;
         };
@@ -193,7 +193,7 @@ impl ChunkReader {
         blocks.verify().map_or(CachedRead::Unavailable, CachedRead::Hit)
     }
 
-    fn read(&self, range: ChunkRange) -> Result<Option<Bytes>, ReadError> {
+    fn read(&self, range: ChunkSlice) -> Result<Option<Bytes>, ReadError> {
         let (partition, id) = (range.partition, range.id);
         let Some(location) = locate(&self.rows, partition, id)? else {
             return Ok(None);
