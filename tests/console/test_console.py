@@ -16,7 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "clients"))
 import invented  # noqa: E402
 import nodes  # noqa: E402
 import objects  # noqa: E402
-from browser import SIZES, SOURCES, browser, overflows, picture, sign_in, violations  # noqa: E402
+from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_in, violations  # noqa: E402
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
 from load import load  # noqa: E402
 
@@ -356,6 +356,58 @@ def dots(opened):
         assert {one["Key"]: one["Size"] for one in stored} == {"dots/a/../b": len(b"written"), "dots/b": len(b"another")}, stored
 
 
+def dots_in_lists_and_conflicts(opened: Browser) -> None:
+    def stored() -> dict[str, int]:
+        return {one["Key"]: one["Size"] for one in s3_client().list_objects_v2(Bucket="dots")["Contents"]}
+
+    with check("`..` means itself in conflicts, uploads in parts and deletions from a list; `.` and `..` alone are refused"):
+        objects.rest("PUT", "/v1/buckets/dots?conflict=siblings")
+        others = dict.fromkeys([".", "..", "one", "both", "both-1", "merged", "large"], 1)
+        for key in others:
+            objects.put("dots", key, b"x", "text/plain")
+        with opened.page(URL) as page:
+            def conflict(name: str) -> None:
+                objects.siblings("dots", f"a%2F..%2F{name}")
+                page.goto(f"/console/conflicts/dots?key=a%2F..%2F{name}")
+                page.get_by_text("What differs").wait_for()
+
+            def delete_chosen(count: int) -> None:
+                page.get_by_role("button", name=f"Delete {count} objects").click()
+                page.get_by_label(f"Type {count} to go on").fill(str(count))
+                page.locator(".confirm").get_by_role("button", name=f"Delete {count} objects").click()
+
+            sign_in(page, ACCESS_KEY, SECRET_KEY)
+            conflict("one")
+            page.get_by_role("button", name="Keep this one").first.click()
+            page.get_by_label("Type one to go on").fill("one")
+            page.get_by_role("button", name="Drop 1 version").click()
+            page.get_by_text("has one version again").first.wait_for()
+            conflict("merged")
+            page.get_by_role("button", name="Write it").click()
+            page.get_by_text("is what you made of it").first.wait_for()
+            conflict("both")
+            page.get_by_role("button", name="Keep 2 versions").click()
+            page.get_by_role("link", name="both-2").wait_for()
+            page.locator("input[type=file]").first.set_input_files({"name": "large", "mimeType": "text/plain", "buffer": bytes(9 << 20)})
+            page.get_by_text("1 of 1 uploaded").wait_for()
+            assert stored().keys() - others.keys() == {f"a/../{name}" for name in ("one", "merged", "both-1", "both-2", "large")}
+            page.reload()
+            page.get_by_label("Choose all objects of this page").check()
+            delete_chosen(5)
+            page.get_by_text("5 objects are deleted").first.wait_for()
+            opened.assert_no_complaints()
+            page.goto("/console/buckets/dots")
+            for key in (".", ".."):
+                page.get_by_label(f"Choose {key}", exact=True).check()
+            delete_chosen(2)
+            page.get_by_text("browser cannot reach the key").first.wait_for()
+            for key in (".", ".."):
+                page.goto(f"/console/conflicts/dots?key={key}")
+                page.get_by_text(f"browser cannot reach the key “{key}”").wait_for()
+            opened.complaints.clear()  # The refusals that were asked for.
+        assert stored() == others, stored()
+
+
 def an_object(opened):
     with check("an object shows what it is, its replicas and clocks, and its chunks"):
         with opened.page(URL) as page:
@@ -556,6 +608,7 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     few_and_many(opened)
     buckets_and_objects(opened)
     dots(opened)
+    dots_in_lists_and_conflicts(opened)
     an_object(opened)
     a_node_dies(opened)
     conflicts(opened)

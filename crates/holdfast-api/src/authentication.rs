@@ -1,6 +1,7 @@
 //! Authenticates REST and gRPC requests: by the admin token, or by an access key's signature.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_core::bucket::KeyState;
 use http::StatusCode;
@@ -16,10 +17,12 @@ use crate::sigv4::{SigV4Header, SignatureError, SignedPayload};
 pub(crate) const ADMIN: &str = "admin";
 
 /// Verifies the credentials of a request.
+#[derive(Clone)]
 pub(crate) struct Authenticator {
     backend: Arc<Backend>,
     admin_token: Option<blake3::Hash>,
     root_key_id: Option<String>,
+    pub(crate) recheck_interval: Duration,
 }
 
 /// An authenticated client.
@@ -37,6 +40,7 @@ impl Authenticator {
             backend,
             admin_token: config.admin_token.as_ref().map(|token| blake3::hash(token.as_bytes())),
             root_key_id: config.root_key_id.clone(),
+            recheck_interval: config.limits.recheck_interval,
         }
     }
 
@@ -52,6 +56,28 @@ impl Authenticator {
 
     pub(crate) fn manages_keys(&self, principal: &str) -> bool {
         principal == ADMIN || self.root_key_id.as_deref() == Some(principal)
+    }
+
+    /// Whether a principal that was authenticated earlier may still send requests.
+    pub(crate) async fn is_enabled(&self, principal: &str) -> ApiResult<bool> {
+        if principal == ADMIN {
+            return Ok(true);
+        }
+        let key = self.backend.client.access_key(principal).await?;
+        Ok(key.is_some_and(|key| key.state == KeyState::Enabled))
+    }
+
+    /// Resolves when a new request of this caller would be refused. An endless response ends then.
+    /// The signature is not checked again, because it is valid for some minutes only.
+    pub(crate) async fn revoked(self, caller: Caller) -> Problem {
+        loop {
+            tokio::time::sleep(self.recheck_interval).await;
+            match self.is_enabled(&caller.principal).await {
+                Ok(true) => {}
+                Ok(false) => return denied("the access key was disabled or deleted"),
+                Err(problem) => return problem,
+            }
+        }
     }
 
     /// Verifies the credentials in a request's head. The caller compares the signed hash of the

@@ -1,4 +1,4 @@
-//! Checks what REST and gRPC clients say about an object: its key, versions and digests.
+//! Checks what REST and gRPC clients say about an object: its key, versions, headers and digests.
 
 use holdfast_core::context::Context;
 use holdfast_core::ids::{Dot, KEY_BYTES_MAX};
@@ -18,6 +18,34 @@ pub(crate) fn validate_key(key: &str) -> Result<(), Problem> {
         ));
     }
     Ok(())
+}
+
+/// Refuses headers that ask for something and would be dropped. `is_kept` tells which ones the
+/// caller acts on.
+pub(crate) fn refuse_unkept(headers: &HeaderMap, is_kept: impl Fn(&str) -> bool) -> Result<(), Problem> {
+    for (name, value) in headers.iter().filter(|(name, _)| !is_kept(name.as_str())) {
+        match name.as_str() {
+            "if-match" | "if-none-match" | "if-modified-since" | "if-unmodified-since" | "content-range" => {
+                return Err(Problem::not_implemented(&format!("{name} on this operation")));
+            }
+            // The framing would be stored as if it were the object.
+            "x-amz-trailer" | "x-amz-decoded-content-length" => return Err(Problem::not_implemented("aws-chunked")),
+            "content-md5" | "holdfast-context" => return Err(misplaced(name.as_str())),
+            name if name.starts_with("x-amz-") => {
+                holdfast_s3::table::refuse_unkept(name, &String::from_utf8_lossy(value.as_bytes()))?
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// A header that has a meaning, but not where the client sent it.
+pub(crate) fn misplaced(name: &str) -> Problem {
+    Problem::bad_request(
+        format!("{name} would have no effect here"),
+        "omit it, or send it where the API reference lists it",
+    )
 }
 
 /// The digests in the headers of a write. A malformed one counts as one that does not match.

@@ -14,13 +14,14 @@ use tonic::{Request, Response, Status};
 
 use super::messages::{NodeNames, time};
 use super::{chord, events};
+use crate::authentication::Authenticator;
 use crate::object_validation::validate_key;
 use crate::operations::Backend;
 use crate::problem::ApiResult;
 use crate::serve::ShutdownSignal;
 use crate::server::{ClusterView, MemberStatus};
 
-pub(super) struct Service(pub(super) Arc<Backend>);
+pub(super) struct Service(pub(super) Arc<Backend>, pub(super) Authenticator);
 
 #[tonic::async_trait]
 impl Cluster for Service {
@@ -46,8 +47,9 @@ impl Cluster for Service {
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.0.require_node("events")?;
+        let revoked = self.1.clone().revoked(super::caller_of(&request)?);
         let stopping = request.extensions().get::<ShutdownSignal>().cloned();
-        Ok(Response::new(events::watch(Arc::clone(&self.0), stopping)))
+        Ok(Response::new(events::watch(Arc::clone(&self.0), stopping, revoked)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Streams the cluster's events until the client disconnects or the node stops.
+//! Streams the cluster's events until the client disconnects, its key is disabled, or the node stops.
 //!
 //! HTTP/2 pings detect a client that has vanished, so the stream needs no keep-alive messages.
 
@@ -14,13 +14,16 @@ use tonic::Status;
 
 use super::cluster::{held_why, member_state};
 use super::messages::{NodeNames, time};
+use super::status::unverified;
 use crate::operations::{Backend, OperationError};
+use crate::problem::Problem;
 use crate::serve::ShutdownSignal;
 use crate::server::EventNotice;
 
 pub(super) fn watch(
     backend: Arc<Backend>,
     stopping: Option<ShutdownSignal>,
+    revoked: impl Future<Output = Problem> + Send + 'static,
 ) -> BoxStream<'static, Result<v1::Event, Status>> {
     let notices = backend.server.events();
     let names = NodeNames::of(&backend);
@@ -31,7 +34,9 @@ pub(super) fn watch(
         None => future::pending().boxed(),
     };
     let farewell = stream::once(async { Err(Status::from(OperationError::ShuttingDown)) });
-    events.take_until(stopped).chain(farewell).boxed()
+    // The first error ends the call.
+    let revoked = stream::once(revoked).map(|problem| Err(unverified(problem)));
+    stream::select(events.take_until(stopped).chain(farewell), revoked).boxed()
 }
 
 fn event(notice: &EventNotice, backend: &Backend, names: &NodeNames, node: &v1::Node) -> v1::Event {

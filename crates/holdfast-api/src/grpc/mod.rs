@@ -37,6 +37,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tower_service::Service;
 
 use crate::authentication::{Authenticator, Caller};
+use crate::object_validation::{misplaced, refuse_unkept};
 use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
@@ -70,9 +71,10 @@ pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
 
 impl GrpcApp {
     pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+        let verifier = Authenticator::new(config, Arc::clone(&backend));
         Self {
-            routes: routes(Arc::clone(&backend)),
-            verifier: Authenticator::new(config, backend),
+            routes: routes(backend, verifier.clone()),
+            verifier,
             body_idle_timeout: config.limits.body_idle_timeout,
         }
     }
@@ -157,6 +159,12 @@ impl GrpcApp {
             log_entry
                 .note()
                 .identify(operation.name, Some(caller.principal.clone()));
+            // What REST takes in headers, gRPC takes in the fields of a message.
+            refuse_unkept(&head.headers, |_| false)?;
+            let is_field = |name: &&str| head.headers.contains_key(*name);
+            if let Some(name) = ["holdfast-request-id", "range"].into_iter().find(is_field) {
+                return Err(misplaced(name));
+            }
             head.extensions.insert(caller);
         }
         head.extensions.insert(connection.stopping.clone());
@@ -164,10 +172,10 @@ impl GrpcApp {
     }
 }
 
-fn routes(backend: Arc<Backend>) -> Routes {
+fn routes(backend: Arc<Backend>, verifier: Authenticator) -> Routes {
     let buckets = BucketsServer::new(buckets::Service(Arc::clone(&backend)));
     let objects = ObjectsServer::new(objects::Service(Arc::clone(&backend)));
-    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend)));
+    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend), verifier));
     let health = HealthServer::new(health::Service(backend));
     let routes = Routes::new(buckets.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(objects.max_decoding_message_size(MESSAGE_BYTES_MAX))

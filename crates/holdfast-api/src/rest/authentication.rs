@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use holdfast_core::bucket::KeyState;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
-use crate::authentication::{ADMIN, Authenticator, Caller};
+use crate::authentication::{Authenticator, Caller};
 use crate::clock::now_ms;
 use crate::console::{Session, SessionCookie, Sessions, sign_in};
 use crate::operations::Backend;
@@ -56,17 +55,24 @@ impl RestAuthenticator {
         self.verifier.verify(request).await
     }
 
+    /// Resolves when the caller of this request has lost its access key or its console session.
+    pub(super) async fn revoked(self: Arc<Self>, caller: Caller, request: Parts) {
+        if request.headers.contains_key(AUTHORIZATION) {
+            self.verifier.clone().revoked(caller).await;
+            return;
+        }
+        while let Some(Ok(_)) = self.console_caller(&request).await {
+            tokio::time::sleep(self.verifier.recheck_interval).await;
+        }
+    }
+
     /// The client of a valid session. The session's key must still be enabled.
     pub(crate) async fn caller(&self, session: &Session) -> Result<Caller, Problem> {
         let caller = Caller {
             principal: session.principal.clone(),
             manages_keys: self.manages_keys(&session.principal),
         };
-        if session.principal == ADMIN {
-            return Ok(caller);
-        }
-        let key = self.backend().client.access_key(&session.principal).await?;
-        match key.is_some_and(|key| key.state == KeyState::Enabled) {
+        match self.verifier.is_enabled(&session.principal).await? {
             true => Ok(caller),
             false => Err(sign_in::session_expired()),
         }

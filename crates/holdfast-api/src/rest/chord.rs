@@ -126,7 +126,7 @@ pub(super) async fn table(State(app): App) -> ApiResult<SortedJson<ChordTableJso
 )]
 pub(super) async fn lookup(State(app): App, Query(query): Query<LookupQuery>) -> ApiResult<SortedJson<ChordRoute>> {
     let (to, location) = match (query.position, query.bucket) {
-        (Some(digits), None) => (position::parse(&digits)?, None),
+        (Some(digits), None) if query.key.is_none() => (position::parse(&digits)?, None),
         (None, Some(bucket)) => {
             let (to, location) = located(&app, &bucket, query.key.as_deref()).await?;
             (to, Some(location))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -16,6 +16,7 @@ use holdfast_core::event::ClusterEvent;
 use holdfast_core::ids::{NodeId, ObjectKey};
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::request::Parts;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -23,6 +24,7 @@ use utoipa::ToSchema;
 use super::App;
 use super::cluster::{member_states, state_name, why_name};
 use super::json::{Node, NodeNames, time};
+use crate::authentication::Caller;
 use crate::operations::Backend;
 use crate::problem::ApiResult;
 use crate::server::EventNotice;
@@ -155,7 +157,11 @@ enum EventKind {
         body = String, content_type = "text/event-stream",
         example = "data: {\"at\":\"2026-01-02T03:04:05.678Z\",\"event\":\"down\",\"member\":{\"id\":\"6f1c2b7a9d3e4f50\",\"name\":\"node-2\"},\"node\":{\"id\":\"1a2b3c4d5e6f7081\",\"name\":\"node-1\"}}\n\n"))
 )]
-pub(super) async fn follow(State(app): App) -> ApiResult<Response> {
+pub(super) async fn follow(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    request: Parts,
+) -> ApiResult<Response> {
     app.backend.require_node("events")?;
     let backend = Arc::clone(&app.backend);
     let notices = backend.server.events();
@@ -173,6 +179,7 @@ pub(super) async fn follow(State(app): App) -> ApiResult<Response> {
     });
     // Sent at once, so that the client knows that the stream works before the first event.
     let first = stream::once(async { Ok(Bytes::from_static(b": listening\n\n")) });
+    let lines = lines.take_until(Arc::clone(&app.authenticator).revoked(caller, request));
     let mut response = Response::new(Body::from_stream(first.chain(lines)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));

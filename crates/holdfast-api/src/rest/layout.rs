@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use holdfast_s3::preconditions::{PreconditionResult, Preconditions};
 use http::header::{CACHE_CONTROL, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH};
 use http::{HeaderName, StatusCode};
 use serde::Serialize;
@@ -57,12 +58,16 @@ struct LayoutMember {
 pub(super) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
     let ring = PreferenceLists::of(app.backend.require_node("layout")?.layout());
     let view = app.backend.server.view();
-    let tag = ascii(&format!("\"{}-{}\"", view.cluster, ring.epoch));
+    let tag = format!("{}-{}", view.cluster, ring.epoch);
     let cached: [(HeaderName, HeaderValue); 2] = [
-        (ETAG, tag.clone()),
+        (ETAG, ascii(&format!("\"{tag}\""))),
         (CACHE_CONTROL, HeaderValue::from_static("no-cache")),
     ];
-    if headers.get(IF_NONE_MATCH) == Some(&tag) {
+    let conditions = Preconditions {
+        if_none_match: holdfast_s3::headers::value(&headers, IF_NONE_MATCH).map(String::from),
+        ..Preconditions::default()
+    };
+    if conditions.evaluate(&tag, 0) == PreconditionResult::NotModified {
         return Ok((StatusCode::NOT_MODIFIED, cached).into_response());
     }
     let members = ring.members.iter().map(|id| {

@@ -14,6 +14,7 @@ mod chunks;
 mod cluster;
 mod events;
 mod health;
+mod inputs;
 mod json;
 mod keys;
 mod layout;
@@ -90,6 +91,7 @@ pub(crate) struct RestState {
     root_key_id: Option<String>,
     region: String,
     watch: ClusterWatch,
+    authenticator: Arc<RestAuthenticator>,
 }
 
 impl RestApp {
@@ -101,6 +103,7 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions)),
         });
         Self {
@@ -241,6 +244,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
     Router::from(resources())
         // Forms may be posted with the slash that would precede a key.
         .route("/v1/buckets/{bucket}/objects/", get(list::list).post(upload::post_form))
+        .route_layer(axum::middleware::map_request(inputs::check))
         .fallback(no_such_resource)
         .method_not_allowed_fallback(no_such_method)
         .layer(DefaultBodyLimit::disable())

@@ -55,6 +55,9 @@ pub(super) struct ReadHeaders {
     /// A single range of bytes. Anything else is ignored
     #[param(rename = "Range", nullable = false, example = "bytes=0-99")]
     range: Option<String>,
+    /// Return the range only if the object has this ETag or date, else all of the object
+    #[param(rename = "If-Range", nullable = false)]
+    if_range: Option<String>,
     /// Return the object only if its ETag is listed, else 412
     #[param(rename = "If-Match", nullable = false)]
     if_match: Option<String>,
@@ -130,7 +133,7 @@ pub(super) async fn read(app: App, target: Target, options: Query<ReadOptions>, 
         (status = 416, description = "The range is outside the object"),
         (status = 431, description = "The headers are too large"),
         (status = 500, description = "All replicas that can be reached are damaged"),
-        (status = 501, description = "The body has signed chunks"),
+        (status = 501, description = "A header asks for something that is not implemented"),
         (status = 503, description = "Too few replicas can be reached, or the node is overloaded"),
     )
 )]
@@ -259,7 +262,6 @@ pub(super) async fn delete(
     Query(options): Query<WriteQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
-    super::upload::refuse_conditions(&headers)?;
     let bucket = app.backend.bucket(&bucket).await?;
     let object = app.backend.object(&bucket, &key);
     let options = options.of(object, &caller, "delete", &headers)?;

@@ -17,7 +17,7 @@ use utoipa::{IntoResponses, OpenApi};
 
 use super::cluster::View;
 use super::events::Event;
-use super::problem_responses::{Denied, text};
+use super::problem_responses::{BadRequest, Denied, text};
 use crate::problem::ProblemJson;
 use crate::watch::SampledRequest;
 
@@ -128,7 +128,7 @@ fn complete(operation: &mut Operation) {
                 .map(|scheme| SecurityRequirement::new(scheme, Vec::<String>::new()))
                 .into(),
         );
-        for (status, refusal) in Denied::responses() {
+        for (status, refusal) in Denied::responses().into_iter().chain(BadRequest::responses()) {
             responses.entry(status).or_insert(refusal);
         }
     }
@@ -153,7 +153,7 @@ mod tests {
     use super::{PATH, whole};
     use crate::console::Sessions;
     use crate::operations::Backend;
-    use crate::rest::{RestState, router, transfers};
+    use crate::rest::{RestAuthenticator, RestState, router, transfers};
     use crate::server::MemoryNode;
     use crate::watch::ClusterWatch;
 
@@ -172,6 +172,7 @@ mod tests {
         let sessions = Arc::new(Sessions::new(None));
         router(Arc::new(RestState {
             backend: Arc::clone(&backend),
+            authenticator: Arc::new(RestAuthenticator::new(&Default::default(), Arc::clone(&backend))),
             root_key_id: None,
             region: "here-1".to_owned(),
             watch: ClusterWatch::begin(backend, sessions),

@@ -2,18 +2,21 @@
 //! `happened` for each event of any node, and `requests` with a sample of requests.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::request::Parts;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::App;
+use crate::authentication::Caller;
 
 /// Interval between keep-alive comments. Writing them reveals a client that has gone away.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -35,7 +38,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
         body = String, content_type = "text/event-stream",
         example = "event: happened\ndata: {\"at\":\"2026-01-02T03:04:05.678Z\",\"event\":\"down\",\"member\":{\"id\":\"6f1c2b7a9d3e4f50\",\"name\":\"node-2\"},\"node\":{\"id\":\"1a2b3c4d5e6f7081\",\"name\":\"node-1\"}}\n\n"))
 )]
-pub(super) async fn follow(State(app): App) -> Response {
+pub(super) async fn follow(State(app): App, Extension(caller): Extension<Caller>, request: Parts) -> Response {
     let state = app.watch.state();
     let (past, frames) = state.listen();
     let now = format!("event: view\ndata: {}\n\n", state.view());
@@ -50,6 +53,7 @@ pub(super) async fn follow(State(app): App) -> Response {
         };
         Some((Ok::<_, Infallible>(Bytes::from(line)), frames))
     });
+    let lines = lines.take_until(Arc::clone(&app.authenticator).revoked(caller, request));
     let mut response = Response::new(Body::from_stream(stream::iter(begin).chain(lines)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));

@@ -1,10 +1,14 @@
 //! Writes an object from a raw body or a multipart form.
 
-use axum::body::Body;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use axum::body::{Body, BodyDataStream};
 use axum::extract::{FromRequest, FromRequestParts, Multipart, Path, State};
 use bytes::Bytes;
 use futures_core::Stream;
-use futures_util::TryStreamExt;
+use futures_util::stream::{Fuse, StreamExt, TryStreamExt};
 use holdfast_core::bucket::Bucket;
 use holdfast_s3::{headers, object_headers};
 use http::header::{self, HeaderMap};
@@ -23,8 +27,8 @@ use super::query::Query;
 use super::{App, CONTEXT, REQUEST_ID};
 use crate::authentication::Caller;
 use crate::ingest::IncomingBody;
-use crate::object_validation::{context_of, declared_digests, validate_key};
-use crate::operations::{Backend, ObjectRef, WriteOptions};
+use crate::object_validation::{context_of, declared_digests, refuse_unkept, validate_key};
+use crate::operations::{Backend, ObjectRef, OperationError, WriteOptions};
 use crate::problem::{ApiResult, Problem};
 
 /// Bucket and key from the path.
@@ -83,8 +87,8 @@ pub(super) struct WriteHeaders {
     /// Identifies the write. Send the same id when you retry
     #[param(rename = "Holdfast-Request-Id", nullable = false)]
     request_id: Option<String>,
-    /// Verified if present. So are `x-amz-checksum-crc32`, `-crc32c`, `-crc64nvme`, `-sha1` and
-    /// `-sha256`, of which a request may have one
+    /// Verified if present. So is one of `x-amz-checksum-crc32`, `-crc32c`, `-crc64nvme`, `-sha1`,
+    /// `-sha256`, `-sha512`, `-md5`, `-xxhash64`, `-xxhash3` and `-xxhash128`, which is also stored
     #[param(rename = "Content-MD5", nullable = false)]
     content_md5: Option<String>,
     /// Stored with the object. So are `Content-Disposition`, `Content-Encoding`,
@@ -127,12 +131,13 @@ impl WriteQuery {
         if self.wait.as_ref().is_some_and(|wait| wait != "all") {
             return Err(Problem::bad_request("wait must be `all`", "omit it or use wait=all"));
         }
-        let id = request.get(REQUEST_ID).map(HeaderValue::as_bytes);
+        let lines: Vec<_> = request.get_all(REQUEST_ID).iter().map(HeaderValue::as_bytes).collect();
+        let id = (!lines.is_empty()).then(|| lines.join(&b','));
         Ok(WriteOptions {
             context: context_of(object, headers::value(request, CONTEXT).as_deref())?,
             w: self.w,
             wait_all: self.wait.is_some(),
-            ..object.write_options(&caller.principal, operation, id)
+            ..object.write_options(&caller.principal, operation, id.as_deref())
         })
     }
 }
@@ -159,7 +164,6 @@ pub(super) async fn put(
     request: Request<Body>,
 ) -> ApiResult {
     let bucket = app.backend.bucket(&bucket).await?;
-    refuse_conditions(request.headers())?;
     if is_form(request.headers()) {
         return put_form(&app.backend, &bucket, Some(key), &caller, &options, request).await;
     }
@@ -222,7 +226,6 @@ pub(super) async fn post_form(
             "send raw bodies with PUT /v1/buckets/{bucket}/objects/{key}",
         ));
     }
-    refuse_conditions(request.headers())?;
     put_form(&app.backend, &bucket, None, &caller, &options, request).await
 }
 
@@ -235,6 +238,9 @@ async fn put_form(
     request: Request<Body>,
 ) -> ApiResult {
     let mut headers = request.headers().clone();
+    let (head, body) = request.into_parts();
+    let mut body = SharedBody(Arc::new(Mutex::new(body.into_data_stream().fuse())));
+    let request = Request::from_parts(head, Body::from_stream(body.clone()));
     let form = Multipart::from_request(request, &()).await;
     let mut form = form.map_err(|error| Problem::bad_request(error.to_string(), "send multipart/form-data"))?;
     let field = form.next_field().await.map_err(|error| malformed(&error))?;
@@ -251,6 +257,7 @@ async fn put_form(
         }
     };
     validate_key(&key)?;
+    refuse_unkept(field.headers(), |_| false)?;
     // The form's content type is not the file's.
     headers.remove(header::CONTENT_TYPE);
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
@@ -268,8 +275,31 @@ async fn put_form(
             "send one file and no other fields; nothing was stored",
         ));
     }
+    // The parser stops at the last boundary, but a signed hash is compared at the end of the body.
+    let rest = async {
+        while body.try_next().await?.is_some() {}
+        Ok::<(), axum::Error>(())
+    };
+    let rest = tokio::time::timeout(backend.body_idle_timeout, rest).await;
+    rest.map_err(|_| OperationError::Stalled)?
+        .map_err(Problem::incomplete_body)?;
     let put = object.commit(received, kept, options).await?;
     Ok(written(StatusCode::CREATED, object, &put.outcome))
+}
+
+/// A body that can be read on after the parser of a form has taken it.
+#[derive(Clone)]
+struct SharedBody(Arc<Mutex<Fuse<BodyDataStream>>>);
+
+impl Stream for SharedBody {
+    type Item = Result<Bytes, axum::Error>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .poll_next_unpin(cx)
+    }
 }
 
 /// A request's body, with the length and the digests that its headers declare.
@@ -299,19 +329,4 @@ fn malformed(error: &axum::extract::multipart::MultipartError) -> Problem {
         format!("the form is malformed or did not arrive completely: {error}"),
         "send it again; nothing was stored",
     )
-}
-
-/// Rejects conditional writes. They are not implemented, and ignoring the condition could overwrite
-/// data.
-pub(super) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
-    let conditions = [
-        header::IF_MATCH,
-        header::IF_NONE_MATCH,
-        header::IF_MODIFIED_SINCE,
-        header::IF_UNMODIFIED_SINCE,
-    ];
-    if conditions.iter().any(|name| headers.contains_key(name)) {
-        return Err(Problem::not_implemented("a conditional write"));
-    }
-    Ok(())
 }

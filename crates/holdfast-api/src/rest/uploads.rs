@@ -29,9 +29,10 @@ use super::object::written;
 use super::object_json::WriteResult;
 use super::problem_responses::{AnyConflict, BadRequest, BodyFaults, NoSuchUpload, ReadFaults, WriteFaults};
 use super::query::Query;
-use super::upload::{Target, incoming, refuse_conditions};
+use super::upload::{Target, incoming};
 use super::{App, RestState};
 use crate::authentication::Caller;
+use crate::object_validation::refuse_unkept;
 use crate::operations::OperationError;
 use crate::problem::{ApiResult, Problem};
 
@@ -81,7 +82,7 @@ pub(super) struct PartQuery {
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only declares headers; handlers read them from the request")]
 pub(super) struct PartHeaders {
-    /// Verified if present
+    /// Verified if present. So is one `x-amz-checksum-*`, as for a write
     #[param(rename = "Content-MD5", nullable = false)]
     content_md5: Option<String>,
 }
@@ -216,7 +217,10 @@ type By = axum::Extension<Caller>;
 /// uploads.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/uploads/{*key}", operation_id = "begin_or_complete_upload", tag = "objects",
-    params(Target, BeginOrCompleteQuery),
+    params(
+        Target, BeginOrCompleteQuery,
+        ("Cache-Control" = Option<String>, Header, nullable = false, description = "For a new upload: stored with the object, like all headers that a write stores"),
+    ),
     request_body(content = Option<Chosen>, description = "To complete an upload: the parts to join. To create one: nothing"),
     responses(
         (status = 201, description = "The upload was created or completed", body = BegunOrWritten,
@@ -234,6 +238,7 @@ pub(super) async fn begin_or_complete(
     let (head, body) = request.into_parts();
     let chosen: Chosen = document(body).await?;
     if let Some(upload) = begun.upload.as_deref() {
+        refuse_unkept(&head.headers, |_| false)?;
         return complete(&app, target, wanted(Some(upload))?, chosen).await;
     }
     if !chosen.parts.is_empty() {
@@ -242,7 +247,6 @@ pub(super) async fn begin_or_complete(
             "name the upload to complete with ?upload=, or send no body",
         ));
     }
-    refuse_conditions(&head.headers)?;
     let headers = object_headers::from_request(&head.headers)?;
     let bucket = app.backend.bucket(&target.bucket).await?;
     let object = app.backend.object(&bucket, &target.key);

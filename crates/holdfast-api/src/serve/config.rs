@@ -52,6 +52,8 @@ pub struct ApiLimits {
     pub header_timeout: Duration,
     /// How long a client may pause while it sends a body.
     pub body_idle_timeout: Duration,
+    /// How often an event stream checks that its client may still read it.
+    pub recheck_interval: Duration,
     /// How long a TLS handshake may take.
     pub handshake_timeout: Duration,
     /// How long running requests may take to finish after a shutdown was requested.
@@ -71,6 +73,7 @@ impl Default for ApiLimits {
             // server rarely closes a connection on which a request is arriving.
             header_timeout: Duration::from_secs(75),
             body_idle_timeout: Duration::from_secs(30),
+            recheck_interval: Duration::from_secs(60),
             handshake_timeout: Duration::from_secs(10),
             drain_timeout: Duration::from_secs(25),
         }

@@ -66,3 +66,18 @@ impl std::fmt::Display for NotReady {
 }
 
 impl std::error::Error for NotReady {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn all_checks_of_one_second_share_a_reading() {
+        let shared = SharedReadiness::default();
+        assert_eq!(shared.get(|| Ok(())), Ok(()));
+        tokio::time::advance(Duration::from_millis(999)).await;
+        assert_eq!(shared.get(|| panic!("the core was asked again")), Ok(()));
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert_eq!(shared.get(|| Err(NotReady::DiskFull)), Err(NotReady::DiskFull));
+    }
+}

@@ -25,7 +25,7 @@ fn with_token(server: &Server, method: &str, path: &str, body: &[u8]) -> Reply {
 }
 
 /// Signs in. Returns the cookie as a browser sends it back.
-fn signed_in(server: &Server, credentials: Value) -> Result<String, Reply> {
+pub fn signed_in(server: &Server, credentials: Value) -> Result<String, Reply> {
     let reply = request(
         server,
         "POST",

@@ -7,7 +7,7 @@ use crate::client::{Reply, exchange};
 use crate::server::{KEY, Server, TOKEN};
 use crate::sign::call;
 
-fn request(server: &Server, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Reply {
+pub fn request(server: &Server, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Reply {
     let mut request = format!("{method} {path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {TOKEN}\r\n");
     for (name, value) in headers {
         request.push_str(&format!("{name}: {value}\r\n"));
@@ -18,7 +18,7 @@ fn request(server: &Server, method: &str, path: &str, headers: &[(&str, &str)], 
     exchange(server.rest, &request)
 }
 
-fn with_bucket(query: &str) -> Server {
+pub fn with_bucket(query: &str) -> Server {
     let server = Server::start();
     let created = request(&server, "PUT", &format!("/v1/buckets/things{query}"), &[], b"");
     assert_eq!(created.status, 201, "{}", created.text());

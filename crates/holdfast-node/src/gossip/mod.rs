@@ -246,9 +246,5 @@ fn process_stamp() -> u64 {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis() as u64;
-    let mut random = [0; 2];
-    // TLS would have failed without randomness. If it is missing here, only the time distinguishes
-    // two processes.
-    let _ = getrandom::fill(&mut random);
-    (unix_ms << 16) | u64::from(u16::from_be_bytes(random))
+    (unix_ms << 16) | u64::from(u16::from_be_bytes(crate::random::random_bytes()))
 }

@@ -47,6 +47,8 @@ pub use tls::{
     ALPN_GATEWAY, ALPN_JOIN, CredentialsError, TlsCredentials, anonymous_client_config, any_member_name, provider,
 };
 
+use crate::random::random_u128;
+
 use bytes::Bytes;
 use frame::Lane;
 use holdfast_core::ids::{ActorId, NodeId};
@@ -367,15 +369,5 @@ impl Drop for PeerConnections {
             self.shared.accepted.disconnect(*id);
         }
         self.shared.gateways.end();
-    }
-}
-
-/// Random bits for session ids and jitter. Without a random source TLS would have failed before
-/// this. Zero would then only cost distinct names in logs.
-fn random_u128() -> u128 {
-    let mut bytes = [0; 16];
-    match getrandom::fill(&mut bytes) {
-        Ok(()) => u128::from_le_bytes(bytes),
-        Err(_) => 0,
     }
 }

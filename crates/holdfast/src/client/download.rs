@@ -190,12 +190,10 @@ fn partial_path(path: &Path) -> PathBuf {
         .unwrap_or_default();
     // A file name has at most 255 bytes. The ending is the one of all partial downloads.
     let name: String = name.chars().take(40).collect();
-    let mut random = [0_u8; 4];
-    let _ = getrandom::fill(&mut random);
     path.with_file_name(format!(
         ".{name}.{}-{:08x}.hfpart",
         std::process::id(),
-        u32::from_ne_bytes(random)
+        u32::from_ne_bytes(holdfast_node::random::random_bytes())
     ))
 }
 

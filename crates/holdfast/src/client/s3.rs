@@ -248,10 +248,7 @@ fn is_retryable(response: &Response) -> bool {
 
 /// A version-4 UUID, as the SDKs send.
 fn invocation_id() -> String {
-    let mut bytes = [0_u8; 16];
-    // Without random numbers the cluster makes an id of its own, and may not recognise a repeated
-    // write.
-    let _ = getrandom::fill(&mut bytes);
+    let mut bytes: [u8; 16] = holdfast_node::random::random_bytes();
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

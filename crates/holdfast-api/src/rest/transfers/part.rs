@@ -34,10 +34,12 @@ type Granted = axum::Extension<Grant>;
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only declares headers; handlers read them from the request")]
 pub(in super::super) struct PartHeaders {
-    /// Checksum of the part. Alternatives: `x-amz-checksum-crc32`, `-crc32c`, `-sha1`, `-sha256`.
-    /// One is required
+    /// Checksum of the part. This or another `x-amz-checksum-*` is required
     #[param(rename = "x-amz-checksum-crc64nvme", nullable = false)]
     crc64nvme: Option<String>,
+    /// Verified if present
+    #[param(rename = "Content-MD5", nullable = false)]
+    content_md5: Option<String>,
 }
 
 /// A part that was stored and added to its upload

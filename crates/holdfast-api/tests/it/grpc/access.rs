@@ -19,7 +19,7 @@ use crate::server::Server;
 use crate::sign::{Call, Framing, call};
 
 /// The headers of a signed call, as gRPC metadata.
-fn signed(server: &Server, change: impl FnOnce(&mut Call)) -> MetadataMap {
+pub fn signed(server: &Server, change: impl FnOnce(&mut Call)) -> MetadataMap {
     let mut call = call("POST", "/holdfast.v1.Buckets/List").framing(Framing::Unsigned);
     call.host = server.rest.to_string();
     change(&mut call);

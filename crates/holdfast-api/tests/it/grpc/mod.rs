@@ -1,6 +1,6 @@
 //! gRPC with a real client.
 
-mod access;
+pub mod access;
 mod broken;
 mod objects;
 mod watching;

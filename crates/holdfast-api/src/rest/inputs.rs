@@ -1,0 +1,111 @@
+//! Refuses parameters and headers that a route would drop. The OpenAPI document says what each
+//! route takes.
+//!
+//! A write refuses every parameter that it does not take: `PUT …/objects/film?part=2` would replace
+//! the object with one part. A read refuses those that mean something elsewhere, and lets others
+//! pass, because clients add made-up ones to get past caches.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use axum::extract::{MatchedPath, Query, Request};
+use holdfast_s3::checksum::{HEADER_PREFIX, TYPE_HEADER};
+use holdfast_s3::object_headers::is_stored;
+use http::Method;
+use utoipa::openapi::RefOr;
+use utoipa::openapi::path::{Operation, ParameterIn};
+
+use crate::object_validation::refuse_unkept;
+use crate::problem::{ApiResult, Problem};
+
+/// Parameters by which an S3 client asks for something other than the object.
+const S3_SELECTORS: [&str; 8] = [
+    "acl",
+    "annotation",
+    "attributes",
+    "partNumber",
+    "tagging",
+    "uploadId",
+    "uploads",
+    "versionId",
+];
+
+/// The routes of the API by path.
+static ROUTES: LazyLock<BTreeMap<String, Vec<RouteInputs>>> = LazyLock::new(|| {
+    let paths = super::resources().into_openapi().paths.paths.into_iter();
+    let routes = paths
+        .filter(|(path, _)| path.starts_with("/v1/") && path != super::openapi::PATH)
+        .map(|(path, item)| {
+            let operations = [
+                (Method::HEAD, item.get.clone()),
+                (Method::GET, item.get),
+                (Method::PUT, item.put),
+                (Method::POST, item.post),
+                (Method::DELETE, item.delete),
+            ];
+            let inputs = operations.map(|(method, operation)| Some(RouteInputs::of(method, &operation?)));
+            (path, inputs.into_iter().flatten().collect())
+        });
+    routes.collect()
+});
+
+struct RouteInputs {
+    method: Method,
+    parameters: Vec<String>,
+    headers: Vec<String>,
+}
+
+impl RouteInputs {
+    fn of(method: Method, operation: &Operation) -> Self {
+        let names = |place: ParameterIn| {
+            let inputs = operation.parameters.iter().flatten();
+            let names = inputs.filter_map(|input| match input {
+                RefOr::T(input) if input.parameter_in == place => Some(input.name.to_lowercase()),
+                _ => None,
+            });
+            names.collect()
+        };
+        Self {
+            method,
+            parameters: names(ParameterIn::Query),
+            headers: names(ParameterIn::Header),
+        }
+    }
+
+    /// The document names one header for all that are stored, and one for all digests.
+    fn takes_header(&self, name: &str) -> bool {
+        let documented = match name {
+            // A read always returns the checksum.
+            "x-amz-checksum-mode" => return self.method.is_safe(),
+            TYPE_HEADER => name,
+            "x-amz-sdk-checksum-algorithm" => "content-md5",
+            _ if name.starts_with(HEADER_PREFIX) => "content-md5",
+            _ if is_stored(name) => "cache-control",
+            // HTTP lets a server answer any read in full.
+            _ if self.method.is_safe() && !name.starts_with("x-amz-") => return true,
+            _ => name,
+        };
+        self.headers.iter().any(|header| header == documented)
+    }
+}
+
+/// Runs before every handler.
+pub(super) async fn check(path: MatchedPath, request: Request) -> ApiResult<Request> {
+    let mut routes = ROUTES.get(path.as_str().trim_end_matches('/')).into_iter().flatten();
+    let Some(route) = routes.find(|route| route.method == request.method()) else {
+        return Ok(request);
+    };
+    let query = Query::<Vec<(String, String)>>::try_from_uri(request.uri());
+    let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text(), "correct the query string"))?;
+    for (name, _) in query.iter().filter(|(name, _)| !route.parameters.contains(name)) {
+        let is_ours = ROUTES.values().flatten().any(|other| other.parameters.contains(name));
+        if !route.method.is_safe() || is_ours || S3_SELECTORS.contains(&name.as_str()) {
+            return Err(Problem::bad_request(
+                format!("this route has no parameter `{name}`"),
+                "check the path, or omit the parameter; GET /v1/openapi.json lists what each route takes",
+            ));
+        }
+    }
+    refuse_unkept(request.headers(), |name| route.takes_header(name))?;
+    Ok(request)
+}

@@ -1,0 +1,117 @@
+//! The rules of uploads and copies, without a protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{Stream, stream};
+use holdfast_api::ingest::IncomingBody;
+use holdfast_api::operations::{Backend, CopyOptions, ListUploads, OperationError as E};
+use holdfast_api::server::MemoryNode;
+use holdfast_core::bucket::Bucket;
+use holdfast_core::ids::UploadId;
+use holdfast_s3::checksum::Algorithm::{Crc32, Sha1};
+use holdfast_s3::checksum::{ChecksumType::Composite, UploadChecksum};
+use holdfast_s3::multipart::{CompletedPart, UploadCompletion};
+
+async fn start() -> (Backend, Arc<Bucket>) {
+    let backend = Backend::new(MemoryNode::start("key", "secret"), Duration::from_secs(30));
+    let created = backend.client.create_bucket("things", Default::default()).await;
+    (backend, created.unwrap().bucket)
+}
+
+fn body(text: &'static str) -> IncomingBody<impl Stream<Item = Result<Bytes, E>>> {
+    IncomingBody::new(stream::iter([Ok(text.into())]), None, Default::default())
+}
+
+#[tokio::test]
+async fn a_completion_must_tell_the_truth() {
+    let (backend, bucket) = start().await;
+    let object = backend.object(&bucket, "k");
+    let checksum = UploadChecksum::from_names(Some("CRC32"), Some("FULL_OBJECT")).unwrap();
+    let upload = object.create_upload("me".into(), Vec::new(), checksum).await.unwrap();
+    object.put_part(upload, 2, body("abc")).await.unwrap();
+    let etag = object.put_part(upload, 1, body("abc")).await.unwrap().etag;
+    let part = |number| CompletedPart {
+        number,
+        etag: etag.clone(),
+        checksums: vec![Crc32.of(b"abc")],
+    };
+    let complete = async |change: &dyn Fn(&mut UploadCompletion)| {
+        let mut claims = UploadCompletion::default();
+        claims.parts.push(part(1));
+        change(&mut claims);
+        object.complete_upload(UploadId(upload.id), &claims).await
+    };
+    type Change<'a> = &'a dyn Fn(&mut UploadCompletion);
+    let wrong: [(Change<'_>, E); 9] = [
+        (&|c| c.parts.push(part(1)), E::PartOrder),
+        (&|c| c.parts.push(part(2)), E::PartTooSmall { number: 1, size: 3 }),
+        (&|c| c.parts.push(part(3)), E::InvalidPart { number: 3 }),
+        (&|c| c.parts[0].etag.clear(), E::InvalidPart { number: 1 }),
+        (
+            &|c| c.parts[0].checksums.push(Sha1.of(b"abc")),
+            E::InvalidPart { number: 1 },
+        ),
+        (&|c| c.size = Some(4), E::WrongObjectSize { size: 3 }),
+        (&|c| c.checksum_type = Some(Composite), E::OtherChecksumType(Composite)),
+        (&|c| c.checksum = Some(Sha1.of(b"abc")), E::OtherAlgorithm(Sha1)),
+        (&|c| c.checksum = Some(Crc32.of(b"x")), E::WrongObjectChecksum(Crc32)),
+    ];
+    for (change, error) in wrong {
+        assert_eq!(complete(change).await, Err(error));
+    }
+    for _attempt in 0..2 {
+        assert_eq!(complete(&|_| {}).await.unwrap().checksum, Some(Crc32.of(b"abc")));
+    }
+}
+
+#[tokio::test]
+async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
+    let (backend, bucket) = start().await;
+    for key in ["a", "a", "b/1", "b/2", "b/\u{10FFFF}x", "c", "d/", "d/1"] {
+        backend
+            .object(&bucket, key)
+            .create_upload("me".into(), Vec::new(), None)
+            .await
+            .unwrap();
+    }
+    for count_max in 1..7 {
+        let (mut listed, mut pages, mut next) = (Vec::new(), 0, Some(Default::default()));
+        while let Some(after) = next {
+            let list = ListUploads {
+                prefix: String::new(),
+                delimiter: "/".into(),
+                after,
+                count_max,
+            };
+            let page = backend.list_uploads(&bucket, list).await.unwrap();
+            listed.extend(page.uploads.into_iter().map(|(_, info)| info.key).chain(page.prefixes));
+            next = page.next.map(|(key, name)| (key, name.map(|name| UploadId(name.id))));
+            pages += 1;
+        }
+        listed.sort();
+        assert_eq!(
+            (listed.join(" ").as_str(), pages),
+            ("a a b/ c d/", 5_u32.div_ceil(count_max))
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
+    let (backend, bucket) = start().await;
+    let (object, other) = (backend.object(&bucket, "k"), backend.object(&bucket, "l"));
+    let options = || object.write_options("me", "put", None);
+    for (text, is_stored) in [("abc", true), ("abd", false)] {
+        let mut body = body(text);
+        body.declared.algorithm = Some(Sha1);
+        body.trailing_checksum = |_| Some(Sha1.of(b"abc").value);
+        assert_eq!(object.put(body, Vec::new(), options()).await.is_ok(), is_stored);
+    }
+    let source = object.copy_source(&Default::default()).await.unwrap();
+    let copy = other.copy(&source, CopyOptions::default(), options()).await;
+    assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
+    let copy = object.copy(&source, CopyOptions::default(), options()).await;
+    assert_eq!(copy.unwrap_err(), E::CopyOntoItself);
+}

@@ -1,0 +1,277 @@
+"""REST ignores nothing: each parameter, header and field of the served OpenAPI document has an effect or is refused."""
+
+import base64
+import hashlib
+import json
+import time
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any
+
+import requests
+
+import harness
+from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, md5
+from probes import Probes, assert_waits_for_three, fresh
+
+Json = dict[str, Any]
+HTTP = requests.Session()
+DOCUMENT: Json = HTTP.get(f"{REST_ENDPOINTS[0]}/v1/openapi.json").json()
+ROUTES = {route["operationId"]: (method, path, route) for path, item in DOCUMENT["paths"].items() for method, route in item.items()}
+BODY, CRC = b"123456789", "rosUhgp5mIg="
+PUTS, READS, UPLOAD = "put_object post_object post_form", "read_object look_at_object", "begin_or_complete_upload"
+
+
+def fields(schema: Json) -> Iterator[str]:
+    """The names in a JSON body, at any depth."""
+    if "$ref" in schema:
+        schema = DOCUMENT["components"]["schemas"][schema["$ref"].split("/")[-1]]
+    yield from schema.get("properties", {})
+    choices = [one for kind in ("oneOf", "allOf", "anyOf") for one in schema.get(kind, [])]
+    for inner in filter(None, [*schema.get("properties", {}).values(), *choices, schema.get("items")]):
+        yield from fields(inner)
+
+
+def inputs_of(op: str) -> dict[str, str]:
+    """Each input of an operation with its place. Names of JSON fields begin with a dot."""
+    route = ROUTES[op][2]
+    schema = route.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    return {one["name"]: one["in"] for one in route.get("parameters", [])} | {f".{name}": "body" for name in fields(schema)}
+
+
+probe = Probes({(op, name) for op in ROUTES for name in inputs_of(op)})
+
+
+def call(op: str, given: Json | None = None, body: bytes = BODY, **more: Any) -> requests.Response:
+    """Puts each input where the document wants it. One that the operation does not have goes into the query."""
+    method, path, route = ROUTES[op]
+    places = inputs_of(op)
+    given = {name: "probed" for name in ("bucket", "key") if name in places} | (given or {}) | more
+    headers = {"Authorization": given.pop("grant", f"Bearer {ADMIN_TOKEN}")}
+    at: dict[str, Json] = {"path": {}, "query": {}, "header": headers, "body": {}}
+    files = {"file": (given.pop("key", "probed"), body)} if op == "post_form" else None
+    for name, value in given.items():
+        at[places.get(name, "query")][name.lstrip(".")] = value
+    probe.sent |= {(op, name) for name in places if name in given or f'"{name[1:]}":' in json.dumps(at["body"])}
+    data = body if "*/*" in route.get("requestBody", {}).get("content", {}) else None
+    return HTTP.request(method, REST_ENDPOINTS[0] + path.format(**at["path"]), params=at["query"], headers=headers,
+                        json=at["body"] or None, data=data, files=files, timeout=30)
+
+
+def ok(op: str, given: Json | None = None, **more: Any) -> Json:
+    response = call(op, given, **more)
+    assert response.ok, (op, response.text)
+    return response.json()
+
+
+def upload() -> Json:
+    """A new upload of a new key."""
+    key = fresh()
+    return {"key": key, "upload": ok(UPLOAD, key=key)["upload"]}
+
+
+def needs(op: str) -> Json:
+    """The inputs without which an operation fails."""
+    if op == "write_part":
+        return {"grant": "Grant " + ok("plan_write", needs("plan_write"))["parts"][0]["grant"], "x-amz-checksum-crc64nvme": CRC}
+    if op == "read_part":
+        return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
+    if "upload" not in inputs_of(op):
+        return {}
+    begun = upload()
+    ok("put_part", begun, part=1)
+    return begun | {name: value for name, value in (("part", 1), ("part_bytes", len(BODY))) if name in inputs_of(op)}
+
+
+ok("create_bucket", r=1, w=1)
+ok("put_object", key="large", body=BODY * MIB)
+for listed in ("probed", "list/a", "list/b/c"):
+    ok("put_object", key=listed)
+
+
+@probe("*", "bucket")
+def _(op: str, name: str) -> None:
+    bucket = fresh()
+    response = call(op, needs(op), bucket=bucket)
+    assert response.status_code == (201 if op == "create_bucket" else 404)
+    assert op == "look_at_object" or bucket in response.text
+
+
+@probe("*", "key")
+def _(op: str, name: str) -> None:
+    """The response names the new key, or finds nothing under it."""
+    given, key = needs(op), fresh()
+    response = call(op, given, key=key)
+    assert key in response.text or (response.status_code == 404 and call(op, given).ok)
+
+
+@probe("create_bucket create_named_bucket", "n r w conflict sloppy .n .r .w .conflict .sloppy")
+def _(op: str, name: str) -> None:
+    bucket, field = fresh(), name.lstrip(".")
+    value = {"conflict": "siblings", "sloppy": False}.get(field, 1)
+    made = ok(op, {"bucket" if op == "create_bucket" else ".name": bucket, name: "false" if name == "sloppy" else value})
+    assert made[field] == value
+
+
+@probe("create_bucket", "name .name")
+def _(op: str, name: str) -> None:
+    assert [call(op, {name: bucket}).status_code for bucket in ("probed", "another")] == [200, 400]
+
+
+@probe("create_named_bucket create_key", ".name")
+def _(op: str, name: str) -> None:
+    assert ok(op, {name: "named"})["name"] == "named"
+
+
+@probe("disable_key enable_key delete_key", "id")
+def _(op: str, name: str) -> None:
+    key = ok("create_key", {".name": op})["access_key_id"]
+    assert key in ok(op, id=key).values() and call(op, id="none").status_code == 404
+
+
+@probe("begin_maintenance end_maintenance", "member")
+def _(op: str, name: str) -> None:
+    member = ok("locate")["preference_list"][-1]
+    assert ok(op, member=member["name"])["member"] == member
+
+
+@probe("list_objects", "prefix delimiter after limit")
+def _(op: str, name: str) -> None:
+    value, key = {"prefix": ("list/b", "list/b/c"), "delimiter": ("/", "list/a"), "after": ("list/a", "list/b/c"), "limit": (1, "list/a")}[name]
+    assert [one["key"] for one in ok(op, {"prefix": "list/", name: value})["objects"]] == [key]
+
+
+@probe(f"{PUTS} delete_object", "w wait")
+def _(op: str, name: str) -> None:
+    option = {name: 3 if name == "w" else "all"}
+    assert_waits_for_three(lambda: len(ok(op, option, key=fresh())["replicas_written"]), lambda: len(ok(op, key=fresh())["replicas_written"]))
+
+
+@probe(f"{PUTS} delete_object", "Holdfast-Context")
+def _(op: str, name: str) -> None:
+    key = fresh()
+    old, unseen = ok("put_object", key=key), ok("put_object", key=key, body=b"unseen")
+    ok(op, {name: old["context"]}, key=key)
+    assert unseen["dot"] in [version["dot"] for version in ok("key_info", key=key)["versions"]]
+
+
+@probe(f"{PUTS} delete_object", "Holdfast-Request-Id")
+def _(op: str, name: str) -> None:
+    key = fresh()
+    first, retry, other = (ok(op, {name: request}, key=key)["dot"] for request in "aab")
+    assert first == retry != other
+
+
+@probe(f"{PUTS} put_part write_part", "Content-MD5 x-amz-checksum-crc64nvme")
+def _(op: str, name: str) -> None:
+    right = hashlib.md5(BODY).digest() if name == "Content-MD5" else base64.b64decode(CRC)
+    assert call(op, needs(op) | {name: base64.b64encode(right[::-1])}).status_code == 400
+    ok(op, needs(op) | {name: base64.b64encode(right)})
+
+
+@probe(f"{PUTS} {UPLOAD}", "Cache-Control")
+def _(op: str, name: str) -> None:
+    key = fresh()
+    if begun := ok(op, {name: "max-age=9"}, key=key).get("upload"):
+        ok("put_part", key=key, upload=begun, part=1)
+        ok(op, key=key, upload=begun)
+    assert call("read_object", key=key).headers[name] == "max-age=9"
+
+
+@probe(f"{READS} key_info", "r")
+def _(op: str, name: str) -> None:
+    """The metadata has a clock for each replica that was asked. A HEAD shows that in its length."""
+    one, three = (call(op, {} if op == "key_info" else {"meta": ""}, r=r) for r in (1, 3))
+    assert int(one.headers["Content-Length"]) < int(three.headers["Content-Length"])
+
+
+@probe(READS, "meta")
+def _(op: str, name: str) -> None:
+    assert call(op, meta="").headers["Content-Type"] == "application/json" != call(op).headers["Content-Type"]
+
+
+@probe(READS, "sibling")
+def _(op: str, name: str) -> None:
+    key = fresh()
+    seen = {"Holdfast-Context": ok("put_object", key=key)["context"]}
+    for dot in [ok("put_object", seen, key=key, body=body)["dot"] for body in (b"a", b"b")]:
+        assert call(op, key=key, sibling=dot).headers["Holdfast-Dot"] == dot
+
+
+@probe(f"{READS} read_part", "Range")
+def _(op: str, name: str) -> None:
+    assert call(op, needs(op), Range="bytes=1-2").headers["Content-Range"].startswith("bytes 1-2/")
+
+
+@probe(f"{READS} layout", "If-Match If-None-Match If-Modified-Since If-Unmodified-Since")
+def _(op: str, name: str) -> None:
+    now = call(op).headers
+    values = (f'"old", {now["ETag"]}', '"old"') if "Match" in name else (now["Last-Modified"], "Sun, 06 Nov 1994 08:49:37 GMT")
+    expected = [200, 412] if name in ("If-Match", "If-Unmodified-Since") else [304, 200]
+    assert [call(op, {name: value}).status_code for value in values] == expected
+
+
+@probe(READS, "If-Range")
+def _(op: str, name: str) -> None:
+    assert [call(op, {name: f'"{tag}"'}, Range="bytes=1-2").status_code for tag in (md5(BODY), "old")] == [206, 200]
+
+
+@probe("chunks", "from limit")
+def _(op: str, name: str) -> None:
+    assert [one["number"] for one in ok(op, {name: 1}, key="large")["chunks"]] == {"from": [1, 2], "limit": [0]}[name]
+
+
+@probe("plan_read", "from")
+def _(op: str, name: str) -> None:
+    assert [len(ok(op, {name: offset}, key="large")["parts"]) for offset in (0, 1)] == [1, 0]
+
+
+@probe("share_object plan_read plan_write", "expires_s")
+def _(op: str, name: str) -> None:
+    until = ok(op, needs(op), expires_s=100)["until" if op == "share_object" else "expires"]
+    assert 50 < datetime.fromisoformat(until).timestamp() - time.time() <= 100
+
+
+@probe(f"{UPLOAD} put_part upload_info give_up_upload", "upload")
+def _(op: str, name: str) -> None:
+    given = needs(op)
+    assert call(op, given, upload=fresh()).json()["error"] == "no_such_upload"
+    ok(op, given)
+
+
+@probe("put_part", "part")
+@probe(UPLOAD, ".parts .number .etag")
+def _(op: str, name: str) -> None:
+    begun = needs(UPLOAD)
+    ok("put_part", begun, part=7, body=b"seven")
+    for number, body, status in ((1, b"seven", 400), (7, BODY, 400), (7, b"seven", 201)):
+        assert call(UPLOAD, begun | {".parts": [{"number": number, "etag": md5(body)}]}).status_code == status
+    assert call("read_object", key=begun["key"]).content == b"seven"
+
+
+@probe("plan_write", "upload part count part_bytes")
+def _(op: str, name: str) -> None:
+    begun = upload()
+    for part in ok(op, begun, part=4, count=2, part_bytes=len(BODY))["parts"]:
+        granted = {"grant": f"Grant {part['grant']}", "x-amz-checksum-crc64nvme": CRC}
+        assert [call("write_part", granted, body).status_code for body in (BODY, BODY + b"0")] == [200, 403]
+    assert [part["number"] for part in ok("upload_info", begun)["parts"]] == [4, 5]
+
+
+@probe("chord_lookup", "position")
+def _(op: str, name: str) -> None:
+    assert ok(op, position="8" * 16, bucket=None, key=None)["position"] == "8" * 16
+    assert call(op, position="8" * 16, bucket=None).status_code == 400
+
+
+probe.check_complete()
+
+with check("every route refuses the parameters of all other routes"):
+    parameters = {name for op in ROUTES for name, place in inputs_of(op).items() if place == "query"}
+    for op in (op for op, (_, _, route) in ROUTES.items() if "401" in route["responses"]):
+        given = {name: "none" for name, place in inputs_of(op).items() if place == "path"} | needs(op)
+        for name in parameters - inputs_of(op).keys() - ({"key"} if op == "post_form" else set()):
+            response = call(op, given | {name: 1})
+            assert response.status_code == 400 and (op == "look_at_object" or f"`{name}`" in response.text), (op, name)
+
+harness.finish()
