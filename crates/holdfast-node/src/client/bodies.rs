@@ -10,13 +10,14 @@ use std::sync::atomic::AtomicUsize;
 use bytes::Bytes;
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
-use holdfast_core::ids::{ChunkId, ObjectKey, PartId, RequestId};
+use holdfast_core::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
 
 use super::ClusterClient;
 use super::body_memory::MemoryPermit;
+use super::requests::NO_REQUEST_ID;
 use crate::buffers::BodyBuffer;
-use crate::runtime::random_u128;
+use crate::random::unique_id;
 
 /// Chunks of one body in flight. Two keep the client and the disks busy at the same time; more
 /// would only hold more memory.
@@ -80,7 +81,7 @@ impl ChunkedWriter {
             client: client.clone(),
             settings,
             owner,
-            part: PartId(random_u128()),
+            part: PartId(unique_id()),
             commit_deadline_ms: unix_ms() + commit_ms,
             may_inline,
             length: u64::MAX,
@@ -228,7 +229,7 @@ impl ChunkedWriter {
             // The chunk is sent even if the client goes away, so its memory stays reserved.
             let _memory = (own, more);
             match client
-                .handle(RequestId(0), CHUNK_DEADLINE_MS, Request::WriteChunk(write))
+                .handle(NO_REQUEST_ID, CHUNK_DEADLINE_MS, Request::WriteChunk(write))
                 .await
             {
                 Some(Answer::ChunkWritten) => Ok(()),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::content::{BodyForm, Manifest, ManifestPart};
-use holdfast_core::ids::{ChunkId, RequestId};
+use holdfast_core::ids::ChunkId;
 use holdfast_core::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_core::wire::rows::decode_manifest;
 use holdfast_store::CachedRead;
@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 
 use super::ClusterClient;
 use super::body_memory::MemoryPermit;
+use super::requests::NO_REQUEST_ID;
 
 /// How long to try to read a range of a chunk, in milliseconds.
 const RANGE_DEADLINE_MS: u32 = 20_000;
@@ -222,7 +223,7 @@ impl BodyReader {
     /// The request is spawned, so that it continues while the client takes earlier bytes.
     fn ask_core(&self, read: ReadChunk) -> JoinHandle<Option<Answer>> {
         let (client, request) = (self.client.clone(), Request::ReadChunk(read));
-        tokio::spawn(async move { client.handle(RequestId(0), RANGE_DEADLINE_MS, request).await })
+        tokio::spawn(async move { client.handle(NO_REQUEST_ID, RANGE_DEADLINE_MS, request).await })
     }
 }
 

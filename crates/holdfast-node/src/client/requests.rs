@@ -16,8 +16,8 @@ use crate::random::unique_id;
 const READ_DEADLINE_MS: u32 = 20_000;
 /// How long the cluster works on a write, in milliseconds.
 const WRITE_DEADLINE_MS: u32 = 30_000;
-/// The id of every read. The core looks at an id only to recognize a retried write (rule D7).
-const READ_ID: RequestId = RequestId(0);
+/// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
+pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 
 impl ClusterClient {
     /// Carries out a request that writes. `pick` takes the expected answer.
@@ -42,7 +42,7 @@ impl ClusterClient {
 
     /// Carries out a request that reads. `pick` takes the expected answer.
     async fn read<T>(&self, what: Request, pick: impl FnOnce(Answer) -> Option<T>) -> Result<T, ReadFault> {
-        match self.handle(READ_ID, READ_DEADLINE_MS, what).await {
+        match self.handle(NO_REQUEST_ID, READ_DEADLINE_MS, what).await {
             None => Err(ReadFault::Overloaded),
             Some(Answer::ReadFailed(fault)) => Err(fault),
             Some(answer) => pick(answer).ok_or(ReadFault::Damaged),
