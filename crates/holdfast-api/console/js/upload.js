@@ -81,6 +81,9 @@ class Transfer {
       waiting: `waiting, ${size}`, sending: `${bytes(sent)} of ${size}`, paused: `paused at ${bytes(sent)} of ${size}`,
       done: `${size}, on disk`, failed: problem ? explain(problem).join(" ") : "failed", over: "cancelled",
     }[this.state];
+    // A button that is replaced with each progress report loses clicks and the focus.
+    if (this.shownState === this.state) return;
+    this.shownState = this.state;
     const act = (title, run) => h("button", { type: "button", on: { click: run } }, title);
     put(this.acts, {
       waiting: [act("Cancel", () => this.giveUp())],
