@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `clients`, `console`,
-//! `faults`, `containers`, `image`, `bench`, `setup`.
+//! `apps`, `faults`, `containers`, `image`, `bench`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It uses the
@@ -8,6 +8,7 @@
 //! the real clients, and tells which of them failed.
 #![forbid(unsafe_code)]
 
+mod apps;
 mod bench;
 mod beside;
 mod build;
@@ -39,6 +40,7 @@ usage: cargo xtask COMMAND
   clients [--only NAME]... [--long] [--binary FILE]
                                             real S3 clients against a real three-node cluster
   console [--binary FILE] [--pictures DIR]  the web console in a real browser against five real nodes
+  apps [--only NAME]... [--binary FILE]     real applications with the settings of docs/applications.md; needs Debian and FUSE
   faults [--minutes M] [--seed S] [--smoke] [--scenario NAME] [--binary FILE]
                                             five real nodes on five hosts under faults; needs Linux and root
   image [--profile dist|release|dev] [--tag NAME] [--binary FILE]
@@ -63,6 +65,7 @@ fn main() -> ExitCode {
         "sim" => sim::run(rest),
         "clients" => clients::run(rest),
         "console" => console::run(rest),
+        "apps" => apps::run(rest),
         "faults" => faults::run(rest),
         "image" => image::run(rest),
         "containers" => containers::run(rest),

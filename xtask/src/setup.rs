@@ -7,7 +7,7 @@
 
 use crate::process::{self, answers, command, workspace_root};
 use crate::step::{Outcome, StepFailure};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A program, how to see that it works, and the Debian package that brings it.
 struct Tool {
@@ -74,7 +74,7 @@ const TOOLS: &[Tool] = &[
 pub fn run() -> Outcome {
     components()?;
     packages()?;
-    python_clients()
+    python_environment(&environment_dir(), "tests/clients/requirements.txt")
 }
 
 /// The Python interpreter that has boto3 and the aws command line.
@@ -109,6 +109,10 @@ pub fn packages() -> Outcome {
         .filter(|tool| !answers(tool.program, tool.probe))
         .map(|tool| tool.package)
         .collect();
+    install_packages(&missing)
+}
+
+pub fn install_packages(missing: &[&str]) -> Outcome {
     if missing.is_empty() {
         return Ok(());
     }
@@ -142,7 +146,7 @@ pub fn packages() -> Outcome {
     };
     apt(&["update", "-qq"])?;
     let mut install = vec!["install", "-y", "-qq", "--no-install-recommends"];
-    install.extend(&missing);
+    install.extend(missing);
     apt(&install)
 }
 
@@ -158,22 +162,23 @@ pub fn is_root() -> bool {
     process::output(command("id").arg("-u")).is_ok_and(|uid| uid.trim() == "0")
 }
 
-fn python_clients() -> Outcome {
-    let requirements_path = workspace_root().join("tests/clients/requirements.txt");
+/// Makes a virtual environment with the packages of a requirements file, which must name boto3.
+pub fn python_environment(environment: &Path, requirements_file: &str) -> Outcome {
+    let requirements_path = workspace_root().join(requirements_file);
     let requirements = std::fs::read_to_string(&requirements_path).map_err(StepFailure::because(format!(
         "cannot read {}",
         requirements_path.display()
     )))?;
-    let environment = environment_dir();
+    let python = environment.join("bin/python");
     // What was installed last time: a changed pin must be noticed, an unchanged one costs nothing.
     let stamp = environment.join("holdfast-requirements.txt");
     let installed = std::fs::read_to_string(&stamp).is_ok_and(|stamped| stamped == requirements);
-    if installed && answers(python(), &["-c", "import boto3, awscli"]) {
+    if installed && answers(&python, &["-c", "import boto3"]) {
         return Ok(());
     }
-    process::run(command("python3").args(["-m", "venv", "--clear"]).arg(&environment))?;
+    process::run(command("python3").args(["-m", "venv", "--clear"]).arg(environment))?;
     process::run(
-        command(python())
+        command(python)
             .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"])
             .arg(&requirements_path),
     )

@@ -1,11 +1,11 @@
 //! `cargo xtask soak`: what takes long and seldom finds anything, for a night or before a release.
 //!
-//! Each step proves with more keys, seeds, cases or minutes what a step of `ci` proves with few.
+//! Most steps prove with more keys, seeds, cases or minutes what a step of `ci` proves with few.
 
 use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
 use crate::step::{Outcome, Sequence, Step};
-use crate::{clients, console, faults, setup, sim};
+use crate::{apps, clients, console, faults, setup, sim};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SOAK: Sequence = Sequence {
@@ -22,6 +22,12 @@ const SOAK: Sequence = Sequence {
             proves: "every page of the web console in every size and theme",
             is_beside: false,
             run: console::soak,
+        },
+        Step {
+            name: "apps",
+            proves: "real applications do their jobs with the settings of docs/applications.md",
+            is_beside: false,
+            run: || apps::run(&[]),
         },
         Step {
             name: "faults",
