@@ -30,7 +30,7 @@ WORK = Path(os.environ["HOLDFAST_TEST_DIR"])
 # Whether to take as many keys and as much time as a script can use (`cargo xtask soak`).
 IS_LONG = os.environ.get("HOLDFAST_LONG") == "1"
 
-# Clients read dozens of variables and files of whoever runs this; only what is set here may reach them.
+# Clients read dozens of variables and files of the user; only what is set here may reach them.
 for _name in [name for name in os.environ if name.startswith(("AWS_", "RCLONE_", "RESTIC_")) or "proxy" in name.lower()]:
     del os.environ[_name]
 os.environ.update(

@@ -5,7 +5,7 @@ from harness import MIB, S3_ENDPOINTS, WORK, assert_same_tree, check, make_tree,
 
 
 def rclone(*words, node=0, **options):
-    # A remote given whole in the environment: no configuration file of whoever runs this is touched or read.
+    # A remote given whole in the environment: no configuration file of the user is touched or read.
     return run(
         "rclone",
         "--config",

@@ -1,4 +1,4 @@
-"""`holdfast repair`: bytes that flipped on disks are found and healed at once, counted, and whoever is down is named and left out.
+"""`holdfast repair`: bytes that flipped on disks are found and healed at once, counted, and a node that is down is named and left out.
 
 A routine scrub comes every 30 days and nothing here reads the damaged objects before the repair has, so it alone heals them.
 """
@@ -192,7 +192,7 @@ with check("a node that is down is named and left out; the others are repaired; 
     assert len(total["left_out"]) == 1 and "cannot be reached" in total["left_out"][0], total
     assert "cannot be reached" in json.loads(complaint)["error"], complaint
 
-with check("Ctrl-C ends the watching, not the repair; whoever asks meanwhile joins it"):
+with check("Ctrl-C ends the watching, not the repair; a second command joins it"):
     command = [BINARY, "repair", "--rest-endpoints", ",".join(REST_ENDPOINTS)]
     watching = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     began = time.monotonic()

@@ -160,7 +160,7 @@ with check("two of five nodes take every write, large ones too, and read them"):
 with check("they do not say of what they cannot know that it is not there"):
     assert [status_of(client, key) for client in clients for key in (there, never)] == [503] * 4
 
-with check("with one home of three back everything is read and listed, whoever has it"):
+with check("with one home of three back everything is read and listed, from any node that has it"):
     start(homes[0])
     began, every_key = time.monotonic(), [f"key-{index:03}" for index in range(KEYS)]
     for client in clients:

@@ -106,7 +106,7 @@ def test_supervisors_allow_for_the_shutdown() -> None:
 
 
 def test_no_secret_is_shipped():
-    """It would be everybody's, and whoever applied the manifests again would put it in the place of their own."""
+    """It would be everybody's, and applying the manifests again would replace the operator's own."""
     assert "Secret" not in {document["kind"] for _, document in manifests()}
     said("no secret is among the manifests")
 

@@ -1,6 +1,6 @@
 """Bodies that say what they are: writer, key, sequence number and length in every block, and a checksum at the end.
 
-So whoever reads one knows without any log whether it is whole, and if it is not, whose block lies where.
+So a reader knows without any log whether it is whole, and if it is not, whose block lies where.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""What each node tells of itself while the run lasts, kept in a file for whoever must explain a failure."""
+"""What each node tells of itself while the run lasts, kept in a file to explain a failure."""
 
 import http.client
 import json

@@ -73,7 +73,7 @@ with check("the ring is consistent hashing: each node's share is like the others
         firsts[homes[0]] += 1
     assert max(firsts) - min(firsts) <= max(2, len(ring["lists"]) // 50), firsts
 
-with check("the console is there for whoever prefers to look"):
+with check("the console is served"):
     assert rest[3].ask("GET", "/console")[0] == 200
 
 gateway = Gateway(0)

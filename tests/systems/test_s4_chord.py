@@ -156,7 +156,7 @@ with check("a gateway is killed in the middle of a script of saves: the shell sa
     # The first line was spent on connecting.
     assert f"line {saved + 2}:" in complaint and "no node could be reached" in complaint, complaint
 
-with check("whoever goes on from that line through a node has them all; what was on its way may be there already, and is named"):
+with check("a script that goes on from that line through a node has them all; what was on its way may be there already, and is named"):
     rest_of_it = f"connect {at(asked)}\n" + "".join(saves[saved:])
     done = subprocess.run(
         [nodes.BINARY, "shell", "--continue"], input=rest_of_it, capture_output=True, text=True, timeout=120, cwd=WORK, env=ENVIRONMENT

@@ -19,8 +19,21 @@ pub enum Json {
     Object(BTreeMap<String, Json>),
 }
 
+/// What is wrong with a document, and at which byte.
+#[derive(Debug, PartialEq)]
+pub struct JsonError {
+    what: String,
+    at: usize,
+}
+
+impl std::fmt::Display for JsonError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "JSON: {} at byte {}", self.what, self.at)
+    }
+}
+
 impl Json {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, JsonError> {
         let mut reader = Reader {
             bytes: text.as_bytes(),
             at: 0,
@@ -69,8 +82,11 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn complaint(&self, what: &str) -> String {
-        format!("JSON: {what} at byte {}", self.at)
+    fn complaint(&self, what: &str) -> JsonError {
+        JsonError {
+            what: what.to_owned(),
+            at: self.at,
+        }
     }
 
     fn skip_space(&mut self) {
@@ -84,7 +100,7 @@ impl Reader<'_> {
         self.bytes.get(self.at).copied()
     }
 
-    fn expect(&mut self, byte: u8) -> Result<(), String> {
+    fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
         if self.peek() == Some(byte) {
             self.at += 1;
             Ok(())
@@ -93,7 +109,7 @@ impl Reader<'_> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Json, String> {
+    fn value(&mut self, depth: usize) -> Result<Json, JsonError> {
         if depth > DEPTH_MAX {
             return Err(self.complaint("nested too deeply"));
         }
@@ -109,7 +125,7 @@ impl Reader<'_> {
         }
     }
 
-    fn word(&mut self, word: &str, value: Json) -> Result<Json, String> {
+    fn word(&mut self, word: &str, value: Json) -> Result<Json, JsonError> {
         if self.bytes[self.at..].starts_with(word.as_bytes()) {
             self.at += word.len();
             Ok(value)
@@ -118,7 +134,7 @@ impl Reader<'_> {
         }
     }
 
-    fn number(&mut self) -> Result<Json, String> {
+    fn number(&mut self) -> Result<Json, JsonError> {
         let start = self.at;
         while matches!(
             self.bytes.get(self.at),
@@ -133,7 +149,7 @@ impl Reader<'_> {
             .map_err(|_| self.complaint("not a value"))
     }
 
-    fn object(&mut self, depth: usize) -> Result<Json, String> {
+    fn object(&mut self, depth: usize) -> Result<Json, JsonError> {
         self.expect(b'{')?;
         let mut fields = BTreeMap::new();
         if self.peek() == Some(b'}') {
@@ -154,7 +170,7 @@ impl Reader<'_> {
         }
     }
 
-    fn array(&mut self, depth: usize) -> Result<Json, String> {
+    fn array(&mut self, depth: usize) -> Result<Json, JsonError> {
         self.expect(b'[')?;
         let mut items = Vec::new();
         if self.peek() == Some(b']') {
@@ -172,7 +188,7 @@ impl Reader<'_> {
         }
     }
 
-    fn string(&mut self) -> Result<String, String> {
+    fn string(&mut self) -> Result<String, JsonError> {
         self.expect(b'"')?;
         let mut text = Vec::new();
         loop {
@@ -192,7 +208,7 @@ impl Reader<'_> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, String> {
+    fn escape(&mut self) -> Result<char, JsonError> {
         let byte = *self
             .bytes
             .get(self.at)
@@ -219,7 +235,7 @@ impl Reader<'_> {
         })
     }
 
-    fn four_digits(&mut self) -> Result<u32, String> {
+    fn four_digits(&mut self) -> Result<u32, JsonError> {
         let digits = self
             .bytes
             .get(self.at..self.at + 4)

@@ -65,11 +65,11 @@ fn connect(
     StreamOwned::new(connection, socket)
 }
 
-fn request(address: SocketAddr, trusted: &CertificateDer<'static>, request: &[u8]) -> Result<String, String> {
+fn request(address: SocketAddr, trusted: &CertificateDer<'static>, request: &[u8]) -> std::io::Result<String> {
     let mut stream = connect(address, trusted, &[]);
-    stream.write_all(request).map_err(|error| error.to_string())?;
+    stream.write_all(request)?;
     let mut reply = vec![0; 64 * 1024];
-    let read = stream.read(&mut reply).map_err(|error| error.to_string())?;
+    let read = stream.read(&mut reply)?;
     Ok(String::from_utf8_lossy(&reply[..read]).into_owned())
 }
 

@@ -62,7 +62,7 @@ fn options(skip_sync: Option<WhichSync>) -> Options {
 }
 
 /// Runs from an empty disk through several cuts, with a `kill -9` before every second one.
-fn cuts(seed: u64, count: u64, skip_sync: Option<WhichSync>) -> Result<(), String> {
+fn cuts(seed: u64, count: u64, skip_sync: Option<WhichSync>) -> Result<(), Box<dyn std::error::Error>> {
     let temporary = TempDir::new("cut");
     let mut history = History {
         disk: temporary.path().join("0"),

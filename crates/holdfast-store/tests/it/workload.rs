@@ -54,7 +54,11 @@ pub fn chunk_bytes(number: u32) -> usize {
 }
 
 /// Opens the directory and checks that it has everything acknowledged.
-pub fn verify(directory: &Path, options: &Options, acknowledged: &Acknowledged) -> Result<(), String> {
+pub fn verify(
+    directory: &Path,
+    options: &Options,
+    acknowledged: &Acknowledged,
+) -> Result<(), Box<dyn std::error::Error>> {
     let recorder = std::sync::Arc::default();
     let engine = open_engine(directory, options.clone(), std::sync::Arc::clone(&recorder) as _);
     let engine = engine.map_err(|error| format!("does not open: {error}"))?;
@@ -63,14 +67,14 @@ pub fn verify(directory: &Path, options: &Options, acknowledged: &Acknowledged) 
         let row = subject.engine().get(Space::Rows, &key(*number));
         let found = match row {
             Ok(Some(row)) => u64::from_le_bytes(row[..].try_into().map_err(|_| "a row of the wrong length")?),
-            other => return Err(format!("row {number}: {counter} was acknowledged, found {other:?}")),
+            other => return Err(format!("row {number}: {counter} was acknowledged, found {other:?}").into()),
         };
         if found < *counter {
-            return Err(format!("row {number}: {counter} was acknowledged, found {found}"));
+            return Err(format!("row {number}: {counter} was acknowledged, found {found}").into());
         }
         let beside = subject.engine().get(Space::Bodies, &key(*number));
         if beside.as_ref().map(|body| body.as_deref()) != Ok(Some(&body(found)[..])) {
-            return Err(format!("row {number}: counter {found} without its body"));
+            return Err(format!("row {number}: counter {found} without its body").into());
         }
     }
     for number in &acknowledged.chunks {
@@ -79,19 +83,19 @@ pub fn verify(directory: &Path, options: &Options, acknowledged: &Acknowledged) 
             Ok(Some(found)) if found == body => {}
             other => {
                 let other = other.map(|found| found.map(|found| found.len()));
-                return Err(format!("chunk {number} was acknowledged, found {other:?}"));
+                return Err(format!("chunk {number} was acknowledged, found {other:?}").into());
             }
         }
         let listed = subject.engine().chunks(header.partition, None, usize::MAX);
         if !listed.is_ok_and(|headers| headers.contains(&header)) {
-            return Err(format!("chunk {number} is not listed"));
+            return Err(format!("chunk {number} is not listed").into());
         }
     }
     for number in &acknowledged.removed {
         let (header, _) = chunk(*number, chunk_bytes(*number));
         let found = subject.read_chunk(&header, 0, 1);
         if found != Ok(None) {
-            return Err(format!("chunk {number} was removed, found {found:?}"));
+            return Err(format!("chunk {number} was removed, found {found:?}").into());
         }
     }
     Ok(())

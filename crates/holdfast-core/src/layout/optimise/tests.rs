@@ -253,17 +253,17 @@ fn the_work_of_a_failed_primary_falls_on_many_members() {
 
 /// Checks that every prefix of a list is spread as far as possible, and that members without
 /// capacity come last.
-fn check_spread(members: &[Member], list: &[u16]) -> Result<(), String> {
+fn assert_spread(members: &[Member], list: &[u16]) {
     let place = |at: &u16| (&members[usize::from(*at)].zone, &members[usize::from(*at)].host);
     let offers = |at: &u16| members[usize::from(*at)].capacity_bytes > 0;
     let mut sorted = list.to_vec();
     sorted.sort_unstable();
     if sorted != (0..members.len() as u16).collect::<Vec<_>>() {
-        return Err(format!("{list:?} is no permutation"));
+        panic!("{list:?} is no permutation");
     }
     let working = list.iter().filter(|at| offers(at)).count();
     if list.iter().take(working).any(|at| !offers(at)) {
-        return Err(format!("{list:?}: a member without capacity comes early"));
+        panic!("{list:?}: a member without capacity comes early");
     }
     // The members that compete for the first ranks. If no member has capacity, all do.
     let working = if working == 0 { list } else { &list[..working] };
@@ -277,7 +277,7 @@ fn check_spread(members: &[Member], list: &[u16]) -> Result<(), String> {
             *used.entry(zone).or_default().entry(host).or_default() += 1;
         }
         if used.len() != n.min(sizes.len()) {
-            return Err(format!("first {n} of {list:?} span {} zones", used.len()));
+            panic!("first {n} of {list:?} span {} zones", used.len());
         }
         // No zone has two turns more than another one that could have had more.
         let total = |hosts: &BTreeMap<&String, usize>| hosts.values().sum::<usize>();
@@ -285,7 +285,7 @@ fn check_spread(members: &[Member], list: &[u16]) -> Result<(), String> {
         for (zone, hosts) in &sizes {
             let count = used.get(zone).map_or(0, total);
             if count + 1 < most && count < total(hosts) {
-                return Err(format!("first {n} of {list:?} are uneven over zones"));
+                panic!("first {n} of {list:?} are uneven over zones");
             }
         }
         // No zone has two members more than another one that has members left.
@@ -294,19 +294,17 @@ fn check_spread(members: &[Member], list: &[u16]) -> Result<(), String> {
         let ranks_before: usize = sizes.values().map(|hosts| total(hosts).min(most - 1)).sum();
         let could = after(most).min(after(most - 1) + n - ranks_before);
         if spanned != could {
-            return Err(format!(
-                "first {n} of {list:?} span {spanned} hosts, could span {could}"
-            ));
+            panic!("first {n} of {list:?} span {spanned} hosts, could span {could}");
         }
     }
-    Ok(())
 }
 
 #[test]
 fn every_prefix_is_spread_as_far_as_it_can_be() {
     for (name, members) in table() {
+        std::println!("{name}");
         for list in preference_lists(&members, 5) {
-            assert_eq!(check_spread(&members, &list), Ok(()), "{name}");
+            assert_spread(&members, &list);
         }
     }
 }
@@ -443,7 +441,7 @@ proptest! {
     #[test]
     fn any_cluster_is_spread_in_every_prefix(members in any_cluster(), bits in 0_u8..8) {
         for list in preference_lists(&members, bits) {
-            prop_assert_eq!(check_spread(&members, &list), Ok(()));
+            assert_spread(&members, &list);
         }
     }
 
