@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::bucket::KeyState;
+use holdfast_s3::error::{ErrorCode, S3Error};
+use holdfast_s3::signature::{SignedPayload, v4};
+use holdfast_s3::url::Parameters;
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
+use crate::clock::now_ms;
 use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::serve::ApiConfig;
-use crate::sigv4::{SigV4Header, SignatureError, SignedPayload};
 
 /// Principal of a request that carries the admin token.
 pub(crate) const ADMIN: &str = "admin";
@@ -110,25 +113,16 @@ impl Authenticator {
                 ))
             };
         }
-        let signed =
-            SigV4Header::parse(value).ok_or_else(|| denied("the Authorization header is neither Bearer nor SigV4"))?;
-        let key = self.backend.client.access_key(signed.key_id).await?;
+        let query = Parameters::parse(request.uri.query()).map_err(unverified)?;
+        let signed = v4::of_header(request, &query, now_ms() / 1000).map_err(unverified)?;
+        let key = self.backend.client.access_key(&signed.key_id).await?;
         let Some(key) = key.filter(|key| key.state == KeyState::Enabled) else {
             return Err(denied("the access key does not exist or is disabled"));
         };
-        let payload = match signed.verify(request, &key.secret) {
-            Ok(SignedPayload::Chunked) => return Err(Problem::not_implemented("a body with signed chunks")),
-            Ok(payload) => payload,
-            Err(SignatureError::Skewed) => {
-                return Err(Problem::new(
-                    StatusCode::FORBIDDEN,
-                    "clock_skew",
-                    SignatureError::Skewed.to_string(),
-                    "correct the clock of the client or of the node",
-                ));
-            }
-            Err(unverified) => return Err(denied(&unverified.to_string())),
-        };
+        let payload = signed.verify(&key.secret).map_err(unverified)?;
+        if matches!(payload, SignedPayload::Chunked { .. }) {
+            return Err(Problem::not_implemented("a body with signed chunks"));
+        }
         let manages_keys = self.manages_keys(&key.id);
         let caller = Caller {
             principal: key.id,
@@ -160,6 +154,14 @@ impl Caller {
             "use the admin token",
         ))
     }
+}
+
+fn unverified(error: S3Error) -> Problem {
+    if error.code == ErrorCode::RequestTimeTooSkewed {
+        let advice = "correct the clock of the client or of the node";
+        return Problem::new(StatusCode::FORBIDDEN, "clock_skew", error.message, advice);
+    }
+    denied(&error.message)
 }
 
 fn denied(why: &str) -> Problem {

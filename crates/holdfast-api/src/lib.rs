@@ -10,19 +10,15 @@
 #![forbid(unsafe_code)]
 
 mod authentication;
-pub mod checksum;
 mod clock;
 mod console;
 mod create_bucket_request;
 mod dots;
 pub mod grpc;
 pub mod ingest;
-pub mod limits;
-pub mod object_headers;
 mod object_validation;
 pub mod operations;
 mod position;
-pub mod preconditions;
 mod problem;
 pub mod request_id;
 pub mod response_body;
@@ -30,5 +26,4 @@ pub mod rest;
 pub mod s3;
 pub mod serve;
 pub mod server;
-pub mod sigv4;
 mod watch;

@@ -286,7 +286,7 @@ impl From<OperationError> for Problem {
                 "precondition_failed",
                 "read the object again",
             ),
-            E::CopyOntoItself | E::SourceRange { .. } | E::OtherAlgorithm(_) | E::OtherChecksumType(_) => {
+            E::SourceRange { .. } | E::OtherAlgorithm(_) | E::OtherChecksumType(_) => {
                 (StatusCode::BAD_REQUEST, "bad_request", "correct the request")
             }
             E::NoParts

@@ -9,14 +9,12 @@ use std::sync::Mutex;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_core::Stream;
+
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use holdfast_core::request::ReadFault;
 use holdfast_node::client::BodyReader;
 use http_body::{Body, Frame, SizeHint};
-use s3s::StdError;
-use s3s::stream::{ByteStream, RemainingLength};
 
 /// The bytes of an object, with their announced length.
 pub struct ResponseBody {
@@ -83,21 +81,6 @@ impl ResponseBody {
             Some(Ok(_)) | None => Poll::Ready(Some(Err(BodyInterrupted(ReadFault::Damaged)))),
             Some(Err(fault)) => Poll::Ready(Some(Err(BodyInterrupted(fault)))),
         }
-    }
-}
-
-impl Stream for ResponseBody {
-    type Item = Result<Bytes, StdError>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_piece(cx)
-            .map(|piece| piece.map(|piece| piece.map_err(StdError::from)))
-    }
-}
-
-impl ByteStream for ResponseBody {
-    fn remaining_length(&self) -> RemainingLength {
-        usize::try_from(self.remaining).map_or_else(|_| RemainingLength::unknown(), RemainingLength::new_exact)
     }
 }
 

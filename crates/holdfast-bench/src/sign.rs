@@ -28,7 +28,7 @@ pub struct UnsignedRequest<'a> {
 }
 
 /// The headers to add to the request.
-pub struct Signature {
+pub struct SignatureHeaders {
     pub date: String,
     pub authorization: String,
 }
@@ -43,7 +43,7 @@ impl Signer {
         }
     }
 
-    pub fn sign(&mut self, request: &UnsignedRequest<'_>, now: SystemTime) -> Signature {
+    pub fn sign(&mut self, request: &UnsignedRequest<'_>, now: SystemTime) -> SignatureHeaders {
         let date = timestamp(now);
         let day = date[..8].to_owned();
         let mut headers = format!("host:{}\n", request.host);
@@ -75,7 +75,7 @@ impl Signer {
         let credential = format!("{}/{scope}", self.access_key);
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={credential},SignedHeaders={names},Signature={signature}");
-        Signature { date, authorization }
+        SignatureHeaders { date, authorization }
     }
 
     fn key_of(&mut self, day: &str) -> &hmac::Key {

@@ -14,7 +14,7 @@ use crate::error::ErrorCode::{InvalidRequest, MalformedTrailerError, MissingCont
 use crate::error::{S3Error, S3Result};
 use crate::form::FileDecoder;
 use crate::headers;
-use crate::request::S3Request;
+use crate::request::S3Head;
 use crate::signature::SignedPayload;
 
 /// What the body of an operation is.
@@ -41,7 +41,7 @@ pub struct DeclaredBody {
 }
 
 impl DeclaredBody {
-    pub fn of(request: &S3Request, kind: BodyKind, payload: SignedPayload) -> S3Result<Self> {
+    pub fn of(request: &S3Head, kind: BodyKind, payload: SignedPayload) -> S3Result<Self> {
         let trailer = request.header("x-amz-trailer").map(|name| {
             let algorithm = Algorithm::from_header(&name.to_ascii_lowercase());
             algorithm.ok_or_else(|| InvalidRequest.because("x-amz-trailer must name one x-amz-checksum- header."))

@@ -27,7 +27,7 @@ pub struct S3Endpoint {
 
 /// A request without its body.
 #[derive(Debug)]
-pub struct S3Request {
+pub struct S3Head {
     pub head: Parts,
     /// Empty for a request about the whole service.
     pub bucket: String,
@@ -37,7 +37,7 @@ pub struct S3Request {
     pub(crate) is_virtual_hosted: bool,
 }
 
-impl S3Request {
+impl S3Head {
     pub fn parse(head: Parts, endpoint: &S3Endpoint) -> S3Result<Self> {
         let lines = head
             .headers

@@ -27,7 +27,13 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("holdfast-sim", &["holdfast-core", "holdfast-store"]),
     (
         "holdfast",
-        &["holdfast-core", "holdfast-store", "holdfast-node", "holdfast-api"],
+        &[
+            "holdfast-core",
+            "holdfast-store",
+            "holdfast-node",
+            "holdfast-api",
+            "holdfast-s3",
+        ],
     ),
     ("holdfast-bench", &[]),
     ("holdfast-digest", &[]),

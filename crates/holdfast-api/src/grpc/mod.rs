@@ -28,6 +28,7 @@ use axum::body::Body;
 use holdfast_proto::v1::buckets_server::BucketsServer;
 use holdfast_proto::v1::cluster_server::ClusterServer;
 use holdfast_proto::v1::objects_server::ObjectsServer;
+use holdfast_s3::signature::SignedPayload;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
@@ -42,7 +43,7 @@ use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
-use crate::sigv4::SignedPayload;
+
 use deadline::{Deadline, DeadlineBody};
 use operation::Operation;
 pub(crate) use status::in_trailers as status_in_trailers;
@@ -150,7 +151,7 @@ impl GrpcApp {
         }
         if !operation.is_open {
             let (caller, payload) = self.verifier.verify(&head).await?;
-            if payload != SignedPayload::Unsigned {
+            if !matches!(payload, SignedPayload::Unsigned) {
                 return Err(Problem::bad_request(
                     "the signature covers the body, which gRPC does not support",
                     "sign with `x-amz-content-sha256: UNSIGNED-PAYLOAD`, and use TLS",

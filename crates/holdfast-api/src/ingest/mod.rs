@@ -83,8 +83,11 @@ impl<S> IncomingBody<S> {
             Some(length) if self.prefer_local => writer.prefer_local_part(length),
             _ => {}
         }
-        if length.is_none_or(|length| length > INLINE_BYTES_MAX as u64) {
-            writer.begin(length).await.map_err(OperationError::Write)?;
+        if length.unwrap_or(bytes_max) > INLINE_BYTES_MAX as u64 {
+            writer
+                .begin(length.or(Some(bytes_max)))
+                .await
+                .map_err(OperationError::Write)?;
         }
         let mut hashing = Hashing::Small(InPlace::new(&self.declared));
         let mut idle_timeout = IdleTimeout::new(idle_timeout, Some(writer.waiting()));

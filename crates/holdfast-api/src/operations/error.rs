@@ -26,7 +26,6 @@ pub enum OperationError {
     Stalled,
     ShuttingDown,
     PreconditionFailed,
-    CopyOntoItself,
     SourceTooLarge,
     SourceRange {
         size: u64,
@@ -65,7 +64,6 @@ impl fmt::Display for OperationError {
             Self::Stalled => f.write_str("the client stopped sending the body"),
             Self::ShuttingDown => f.write_str("this node is shutting down"),
             Self::PreconditionFailed => f.write_str("a precondition failed: the object has another ETag or date"),
-            Self::CopyOntoItself => f.write_str("a copy of an object to itself must change its metadata"),
             Self::SourceTooLarge => write!(f, "the copy source is larger than {BODY_BYTES_MAX} bytes"),
             Self::SourceRange { size } => write!(f, "the range is not within the {size} bytes of the copy source"),
             Self::NoParts => f.write_str("the upload has no parts"),

@@ -27,10 +27,9 @@ use holdfast_core::ids::{BucketId, ObjectKey};
 use holdfast_node::client::ClusterClient;
 
 pub use complete::CompletedObject;
-pub use copy::{CopyOptions, SourceObject};
 pub use error::{BackendResult, OperationError};
 pub use get::{ChosenVersion, FoundObject};
-pub use list::{ListUploads, UploadPage};
+pub use list::UploadPage;
 pub use multipart::PartPage;
 pub use put::{CommittedObject, WriteOptions};
 

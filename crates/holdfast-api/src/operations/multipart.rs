@@ -114,7 +114,7 @@ impl ObjectRef<'_> {
         Ok(self.backend.client.change_upload(self.upload(step)).await?)
     }
 
-    pub(crate) fn upload(self, step: UploadStep) -> Upload {
+    pub(super) fn upload(self, step: UploadStep) -> Upload {
         let (settings, key) = (self.bucket.settings, self.object_key());
         Upload { settings, key, step }
     }

@@ -102,7 +102,7 @@ impl ObjectRef<'_> {
         })
     }
 
-    pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+    pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         let operation = match value {
             PutValue::Deletion => SampledOperation::Delete,
             PutValue::Object { .. } => SampledOperation::Put,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_s3::signature::SignedPayload;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
@@ -11,7 +12,6 @@ use crate::console::{Session, SessionCookie, Sessions, sign_in};
 use crate::operations::Backend;
 use crate::problem::Problem;
 use crate::serve::ApiConfig;
-use crate::sigv4::SignedPayload;
 
 /// Authenticates REST requests.
 pub(crate) struct RestAuthenticator {

@@ -43,6 +43,7 @@ use axum::body::Body;
 use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use holdfast_s3::signature::SignedPayload;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -54,7 +55,7 @@ use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
-use crate::sigv4::SignedPayload;
+
 use crate::watch::ClusterWatch;
 pub(crate) use authentication::RestAuthenticator;
 pub(crate) use buckets::document;
@@ -209,7 +210,7 @@ impl RestApp {
             .identify(operation(&head), Some(caller.principal.clone()));
         head.extensions.insert(caller);
         let body = match payload {
-            SignedPayload::Unsigned | SignedPayload::Chunked => Body::new(body),
+            SignedPayload::Unsigned | SignedPayload::Chunked { .. } => Body::new(body),
             SignedPayload::Sha256(hash) => Body::new(VerifiedBody::new(body, hash)),
         };
         Ok(Request::from_parts(head, body))

@@ -6,6 +6,8 @@
 
 use axum::extract::State;
 use holdfast_core::bucket::KeyState;
+use holdfast_s3::limits::EXPIRES_S_MAX;
+use holdfast_s3::signature::sign::RequestSigner;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -16,11 +18,9 @@ use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults
 use super::query::Query;
 use super::upload::Target;
 use crate::authentication::Caller;
+use crate::clock::now_ms;
 use crate::problem::{ApiResult, Problem};
-use crate::sigv4::{PresignInput, presign};
 
-/// Seven days, as in S3.
-const EXPIRES_S_MAX: u64 = 7 * 24 * 3600;
 const EXPIRES_S: u64 = 3600;
 
 /// Lifetime of the URL.
@@ -88,19 +88,19 @@ pub(super) async fn share(
     let view = app.backend.server.view();
     let endpoint = view.members.iter().find(|member| member.id == view.node);
     let endpoint = endpoint.map(|member| member.s3.as_str()).unwrap_or_default();
-    let now = std::time::SystemTime::now();
-    let elapsed = now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let path = format!("/{}/{key}", bucket.name);
-    let url = presign(&PresignInput {
-        endpoint,
-        path: &path,
-        region: &app.region,
+    let now_s = now_ms() / 1000;
+    let signing = RequestSigner {
         key_id: &signer.id,
         secret: &signer.secret,
-        date: &crate::sigv4::amz_date(elapsed.as_secs()),
+        region: &app.region,
+        now_s,
+    };
+    let url = signing.presign(
+        &format!("{}/{}", endpoint.trim_end_matches('/'), bucket.name),
+        &key,
         expires_s,
-    });
-    let until_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX) + expires_s * 1_000;
+    )?;
+    let until_ms = (now_s + expires_s) * 1_000;
     Ok(SortedJson(SharedLink {
         status: Success::Success,
         bucket: bucket.name.clone(),

@@ -1,214 +1,109 @@
-//! Maps errors of the cluster and of bodies to S3 errors. Handlers never choose a code themselves.
+//! The one table from errors of operations to the codes of S3.
 //!
 //! If a retry can help, the status is 503. SDKs then retry with the same invocation id, which
-//! continues the same write (rule D7). Otherwise the status is 4xx. The message says whether state
-//! may have changed.
+//! continues the same write (rule D7). The message says whether anything may have changed.
 
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
-use s3s::{S3Error, S3ErrorCode, StdError, s3_error};
+use holdfast_node::client::DeleteBucketFault;
+use holdfast_s3::error::ErrorCode::{
+    BadDigest, BucketNotEmpty, EntityTooSmall, InternalError, InvalidArgument, InvalidPart, InvalidPartOrder,
+    InvalidRequest, MalformedXML, NoSuchBucket, NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable,
+    SlowDown,
+};
+use holdfast_s3::error::S3Error;
 
-use crate::object_headers::InvalidHeaders;
-use crate::s3::adapter::DeleteBucketError;
-use crate::s3::adapter::IngestError;
-use crate::serve::STALLED;
+use crate::operations::OperationError;
+use crate::serve::BodyError;
 
-/// An error with a code that `s3s` does not know.
-pub(crate) fn custom(code: &'static str, status: http::StatusCode, message: impl Into<String>) -> S3Error {
-    let code: S3ErrorCode = match code.parse() {
-        Ok(code) => code,
-        Err(never) => match never {},
-    };
-    let mut error = S3Error::with_message(code, message.into());
-    error.set_status_code(status);
-    error
-}
-
-/// A failed write.
-pub(crate) fn write_error(error: &WriteError) -> S3Error {
-    let outcome = match error.state {
-        StateChange::Unchanged => "nothing was changed",
-        StateChange::Unknown => "the write may still take effect",
-    };
-    match &error.fault {
-        WriteFault::Unavailable { needed, reached, .. } => s3_error!(
-            ServiceUnavailable,
-            "Too few replicas of this key can be reached: {reached} of {needed} needed; {outcome}."
-        ),
-        WriteFault::TimedOut { needed, synced } => s3_error!(
-            ServiceUnavailable,
-            "Too few replicas confirmed the write in time: {synced} of {needed} needed; {outcome}. Please try again."
-        ),
-        WriteFault::TooManySiblings => {
-            s3_error!(OperationAborted, "The key has too many concurrent versions; {outcome}.")
-        }
-        WriteFault::RequestIdReused => s3_error!(
-            OperationAborted,
-            "The invocation id of this request was already used for a different write; {outcome}."
-        ),
-        WriteFault::ClockRefused => s3_error!(
-            ServiceUnavailable,
-            "The clocks of the nodes differ too much; {outcome}."
-        ),
-        WriteFault::DiskFull => s3_error!(SlowDown, "The cluster has no space left for this key; {outcome}."),
-        WriteFault::Damaged => s3_error!(
-            InternalError,
-            "The stored copy of this key is damaged, and no other could be read; {outcome}."
-        ),
-        WriteFault::NoSuchUpload => no_such_upload(),
-        WriteFault::CommitDeadlinePassed => s3_error!(
-            RequestTimeout,
-            "The write took too long after its body was stored; {outcome}. Please send it again."
-        ),
-        WriteFault::Overloaded => s3_error!(SlowDown, "Please reduce your request rate; {outcome}."),
+impl From<OperationError> for S3Error {
+    fn from(error: OperationError) -> Self {
+        use OperationError as E;
+        let code = match error {
+            E::Read(fault) => return read_failed(&fault),
+            E::Write(error) => return write_failed(&error),
+            E::Invalid(error) => return error,
+            E::NoSuchBucket(name) => {
+                return NoSuchBucket
+                    .because("The specified bucket does not exist.")
+                    .with("BucketName", name);
+            }
+            E::NoSuchKey(key) => return NoSuchKey.because("The specified key does not exist.").with("Key", key),
+            E::NoSuchUpload => return Self::no_such_upload(),
+            E::WrongLength => return Self::incomplete_body(),
+            E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
+            E::PreconditionFailed => return Self::precondition_failed(),
+            E::Stalled => RequestTimeout,
+            E::ShuttingDown => ServiceUnavailable,
+            E::SourceRange { .. } => InvalidArgument,
+            E::NoParts => MalformedXML,
+            E::PartOrder => InvalidPartOrder,
+            E::InvalidPart { .. } => InvalidPart,
+            E::PartTooSmall { .. } => EntityTooSmall,
+            E::OtherChecksumType(_) | E::WrongObjectChecksum(_) => BadDigest,
+            E::SourceTooLarge | E::PartWithoutChecksum { .. } | E::OtherAlgorithm(_) | E::WrongObjectSize { .. } => {
+                InvalidRequest
+            }
+        };
+        code.because(format!("Nothing was changed: {error}."))
     }
 }
 
-/// A failed read.
-pub(crate) fn read_fault(fault: &ReadFault) -> S3Error {
+impl From<BodyError> for S3Error {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::Stalled => OperationError::Stalled.into(),
+            BodyError::Broken(_) | BodyError::Cut => Self::incomplete_body(),
+        }
+    }
+}
+
+pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
     match fault {
-        ReadFault::Unavailable { needed, reached, .. } => s3_error!(
+        DeleteBucketFault::NotEmpty => BucketNotEmpty
+            .because("The bucket you tried to delete is not empty: it holds objects or open multipart uploads."),
+        DeleteBucketFault::Read(fault) => read_failed(&fault),
+        DeleteBucketFault::Write(error) => write_failed(&error),
+    }
+}
+
+fn write_failed(error: &WriteError) -> S3Error {
+    let (code, why): (_, &str) = match &error.fault {
+        WriteFault::Unavailable { needed, reached, .. } => (
             ServiceUnavailable,
-            "Too few replicas of this key can be reached: {reached} of {needed} needed."
+            &format!("Too few replicas of this key can be reached: {reached} of {needed} needed"),
         ),
-        ReadFault::TimedOut { needed, answered } => s3_error!(
+        WriteFault::TimedOut { needed, synced } => (
             ServiceUnavailable,
-            "Too few replicas answered in time: {answered} of {needed} needed. Please try again."
+            &format!("Too few replicas confirmed the write in time: {synced} of {needed} needed"),
         ),
-        ReadFault::Damaged => s3_error!(
+        WriteFault::TooManySiblings => (OperationAborted, "The key has too many concurrent versions"),
+        WriteFault::RequestIdReused => (OperationAborted, "The invocation id was used for a different write"),
+        WriteFault::ClockRefused => (ServiceUnavailable, "The clocks of the nodes differ too much"),
+        WriteFault::DiskFull => (SlowDown, "The cluster has no space left for this key"),
+        WriteFault::Damaged => (
             InternalError,
-            "All replicas of this object that can be reached are damaged."
+            "The stored copy of this key is damaged, and no other could be read",
         ),
-        ReadFault::NoSuchUpload => no_such_upload(),
-        ReadFault::Overloaded => s3_error!(SlowDown, "Please reduce your request rate."),
-    }
+        WriteFault::CommitDeadlinePassed => (RequestTimeout, "The write took too long. Please send it again"),
+        WriteFault::Overloaded => (SlowDown, "Please reduce your request rate"),
+        WriteFault::NoSuchUpload => return S3Error::no_such_upload(),
+    };
+    code.because(match error.state {
+        StateChange::Unchanged => format!("{why}; nothing was changed."),
+        StateChange::Unknown => format!("{why}; the write may still take effect."),
+    })
 }
 
-/// A bucket that could not be deleted.
-pub(crate) fn delete_bucket_error(error: &DeleteBucketError) -> S3Error {
-    match error {
-        DeleteBucketError::NotEmpty => s3_error!(
-            BucketNotEmpty,
-            "The bucket you tried to delete is not empty: it holds objects or open multipart uploads."
-        ),
-        DeleteBucketError::Read(fault) => read_fault(fault),
-        DeleteBucketError::Write(error) => write_error(error),
+fn read_failed(fault: &ReadFault) -> S3Error {
+    match fault {
+        ReadFault::Unavailable { needed, reached, .. } => ServiceUnavailable.because(format!(
+            "Too few replicas of this key can be reached: {reached} of {needed} needed."
+        )),
+        ReadFault::TimedOut { needed, answered } => ServiceUnavailable.because(format!(
+            "Too few replicas answered in time: {answered} of {needed} needed. Please try again."
+        )),
+        ReadFault::Damaged => InternalError.because("All replicas of this object that can be reached are damaged."),
+        ReadFault::NoSuchUpload => S3Error::no_such_upload(),
+        ReadFault::Overloaded => SlowDown.because("Please reduce your request rate."),
     }
-}
-
-/// A body that was not received.
-pub(crate) fn ingest_error(error: &IngestError<StdError>) -> S3Error {
-    match error {
-        IngestError::Source(source) => body_error(source),
-        IngestError::TooShort | IngestError::TooLong => s3_error!(
-            IncompleteBody,
-            "You did not provide the number of bytes specified by the Content-Length HTTP header."
-        ),
-        IngestError::TooLarge => too_large(),
-        IngestError::Stalled => s3_error!(
-            RequestTimeout,
-            "Your socket connection to the server was not read from or written to within the timeout period."
-        ),
-        IngestError::Write(error) => write_error(error),
-        IngestError::ShuttingDown => {
-            s3_error!(ServiceUnavailable, "This node is shutting down; nothing was changed.")
-        }
-    }
-}
-
-/// A copy whose source or target failed.
-pub(crate) fn copy_error(error: &IngestError<ReadFault>) -> S3Error {
-    match error {
-        IngestError::Source(fault) => read_fault(fault),
-        // The bytes come from the cluster, so a wrong length means damage.
-        IngestError::TooShort | IngestError::TooLong => read_fault(&ReadFault::Damaged),
-        IngestError::TooLarge => too_large(),
-        IngestError::Stalled => s3_error!(
-            ServiceUnavailable,
-            "Reading the source took too long; nothing was changed."
-        ),
-        IngestError::Write(error) => write_error(error),
-        IngestError::ShuttingDown => {
-            s3_error!(ServiceUnavailable, "This node is shutting down; nothing was changed.")
-        }
-    }
-}
-
-/// A body that failed while it was read.
-///
-/// `s3s` hides the types of its stream errors, so they are recognized by their text.
-/// `tests/it/bad_input.rs` fails if a new release changes it.
-fn body_error(source: &StdError) -> S3Error {
-    let text = source.to_string();
-    if text.contains("Sha256Mismatch") {
-        return custom(
-            "XAmzContentSHA256Mismatch",
-            http::StatusCode::BAD_REQUEST,
-            "The provided 'x-amz-content-sha256' header does not match what was computed.",
-        );
-    }
-    if text.contains("SignatureMismatch") {
-        return s3_error!(
-            SignatureDoesNotMatch,
-            "The signature of a chunk of the body does not match; nothing was stored."
-        );
-    }
-    if text.contains(STALLED) {
-        return s3_error!(
-            RequestTimeout,
-            "Your socket connection to the server was not read from or written to within the timeout period."
-        );
-    }
-    if text.contains("ChunkTooLarge") {
-        return s3_error!(InvalidRequest, "A signed chunk of the body is larger than 16 MiB.");
-    }
-    if text.contains("FormatError") || text.contains("TooLarge") || text.contains("TooManyTrailerHeaders") {
-        return s3_error!(InvalidRequest, "The aws-chunked framing of the body is malformed.");
-    }
-    s3_error!(
-        IncompleteBody,
-        "The body did not arrive completely; nothing was stored."
-    )
-}
-
-/// Headers that cannot be stored.
-pub(crate) fn invalid_headers(error: &InvalidHeaders) -> S3Error {
-    match error {
-        InvalidHeaders::UserMetadataTooLarge | InvalidHeaders::TooLarge => s3_error!(
-            MetadataTooLarge,
-            "Your metadata headers exceed the maximum allowed metadata size."
-        ),
-        InvalidHeaders::NotText(name) => {
-            s3_error!(InvalidArgument, "The value of header {name} is not valid UTF-8.")
-        }
-    }
-}
-
-pub(crate) fn no_such_bucket() -> S3Error {
-    s3_error!(NoSuchBucket, "The specified bucket does not exist.")
-}
-
-pub(crate) fn no_such_key() -> S3Error {
-    s3_error!(NoSuchKey, "The specified key does not exist.")
-}
-
-pub(crate) fn no_such_upload() -> S3Error {
-    s3_error!(
-        NoSuchUpload,
-        "The specified multipart upload does not exist. The upload ID might be invalid, or the multipart upload might \
-         have been aborted or completed."
-    )
-}
-
-pub(crate) fn too_large() -> S3Error {
-    s3_error!(
-        EntityTooLarge,
-        "Your proposed upload exceeds the maximum allowed object size."
-    )
-}
-
-pub(crate) fn not_implemented(what: &str) -> S3Error {
-    s3_error!(
-        NotImplemented,
-        "{what} is not implemented by this server; nothing was changed."
-    )
 }

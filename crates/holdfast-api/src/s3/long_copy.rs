@@ -4,103 +4,74 @@
 //! the status and white space while it copies, and the XML document at the end. SDKs know that a
 //! 200 of a copy can contain an error ("CopyObject", S3 API reference).
 
-use std::future::Future;
-use std::pin::Pin;
 use std::time::Duration;
 
+use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use holdfast_s3::error::S3Result;
+use holdfast_s3::headers;
+use holdfast_s3::response::{self, XML_DECLARATION};
+use http::Response;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
-use http_body::Frame;
-use http_body_util::StreamBody;
-use s3s::Body;
 use tokio::time::timeout;
 
-use super::complete_response;
+/// The longest time without a byte. A faster copy gets a proper status for its error.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Faster copies get a normal response, with a proper status for errors.
-const NORMAL_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
-/// Interval between white space.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-
-const DECLARATION: &[u8] = b"<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
-
-type CopyFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
-
-/// The next piece of an early response.
-enum NextPiece {
-    Declaration(CopyFuture),
-    Document(CopyFuture),
-    Nothing,
-}
-
-/// The response to a copy.
-pub(super) async fn respond(copy: impl Future<Output = Response<Body>> + Send + 'static) -> Response<Body> {
-    let mut copy: CopyFuture = Box::pin(copy);
-    if let Ok(response) = timeout(NORMAL_RESPONSE_WITHIN, &mut copy).await {
-        return response;
+pub(super) async fn respond(
+    mut copy: BoxFuture<'static, S3Result<Response<Body>>>,
+    path: String,
+    request_id: String,
+) -> S3Result<Response<Body>> {
+    if let Ok(result) = timeout(SILENCE_MAX, &mut copy).await {
+        return result;
     }
-    let pieces = stream::unfold(NextPiece::Declaration(copy), |next| async {
-        let (piece, next) = match next {
-            NextPiece::Declaration(copy) => (Bytes::from_static(DECLARATION), NextPiece::Document(copy)),
-            NextPiece::Document(mut copy) => match timeout(KEEP_ALIVE_INTERVAL, &mut copy).await {
-                Err(_) => (Bytes::from_static(b" "), NextPiece::Document(copy)),
-                Ok(response) => (document(response), NextPiece::Nothing),
-            },
-            NextPiece::Nothing => return None,
-        };
-        Some((Ok::<_, std::convert::Infallible>(Frame::data(piece)), next))
+    let document = Box::pin(async move {
+        let response = copy
+            .await
+            .unwrap_or_else(|error| response::error(&error, &path, &request_id).map(Body::from));
+        let document = to_bytes(response.into_body(), usize::MAX).await;
+        document.map(|document| document.slice(XML_DECLARATION.len()..))
     });
-    let mut response = Response::new(Body::http_body_unsync(StreamBody::new(Box::pin(pieces))));
-    let xml = HeaderValue::from_static("application/xml");
-    response.headers_mut().insert(CONTENT_TYPE, xml);
-    response
-}
-
-/// The XML document of a response, without the declaration, which was sent before.
-fn document(response: Response<Body>) -> Bytes {
-    let document = response.into_body().bytes().filter(|document| !document.is_empty());
-    let document = document
-        .or_else(|| complete_response::internal().into_body().bytes())
-        .unwrap_or_default();
-    match document.windows(2).position(|two| two == b"?>") {
-        Some(end) if document.starts_with(b"<?xml") => document.slice(end + 2..),
-        _ => document,
-    }
+    let rest = stream::unfold(Some(document), |document| async {
+        let mut document = document?;
+        Some(match timeout(SILENCE_MAX, &mut document).await {
+            Ok(document) => (document, None),
+            Err(_) => (Ok(Bytes::from(" ")), Some(document)),
+        })
+    });
+    let mut response = Response::new(Body::from_stream(
+        stream::iter([Ok(XML_DECLARATION.into())]).chain(rest),
+    ));
+    headers::set(response.headers_mut(), CONTENT_TYPE, "application/xml");
+    Ok(response)
 }
 
 #[cfg(test)]
 mod tests {
-    use http::StatusCode;
-    use http_body_util::BodyExt;
-    use s3s::s3_error;
+    use holdfast_s3::error::ErrorCode::NoSuchKey;
 
     use super::*;
 
-    async fn after(seconds: u64) -> Response<Body> {
-        respond(async move {
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
-            complete_response::refusal(s3_error!(NoSuchKey))
-        })
-        .await
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_long_copy_gets_an_early_response() {
-        assert_eq!(after(4).await.status(), StatusCode::NOT_FOUND);
-        let response = after(17).await;
-        assert_eq!(response.status(), StatusCode::OK);
-        let text = response.into_body().collect().await.unwrap().to_bytes();
-        let text = std::str::from_utf8(&text).unwrap();
+        let after = |seconds| {
+            let copy = async move {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Err(NoSuchKey.because("gone"))
+            };
+            respond(Box::pin(copy), String::new(), String::new())
+        };
+        assert_eq!(after(4).await.unwrap_err().code, NoSuchKey);
+        let response = after(17).await.unwrap();
+        assert_eq!(response.status(), 200);
+        let text = to_bytes(response.into_body(), usize::MAX).await.unwrap();
         assert!(
-            text.starts_with("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n  "),
-            "{text}"
+            text.starts_with(format!("{XML_DECLARATION}  <Error><Code>NoSuchKey").as_bytes()),
+            "{text:?}"
         );
-        assert_eq!(text.matches("<?xml").count(), 1);
-        assert!(
-            text.trim_end().ends_with("</Error>") && text.contains("NoSuchKey"),
-            "{text}"
-        );
+        assert!(text.ends_with(b"</Error>"));
     }
 }

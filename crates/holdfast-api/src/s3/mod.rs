@@ -1,156 +1,158 @@
-//! The S3 API, built with `s3s` on [`crate::s3::adapter::S3Objects`].
-//!
-//! `s3s` parses requests, checks signatures and writes XML. [`request_filter`] runs before it and
-//! refuses requests that `s3s` would misinterpret. [`complete_response`] runs after it. Each
-//! operation has its own file, and [`operations`] dispatches to them.
-//!
-//! **Invariants.** Nothing is committed before its body is verified. No option is silently ignored:
-//! it is honoured, or the request fails with `NotImplemented`.
+//! The S3 front end. It takes each request through the steps of [`holdfast_s3`], and adds what that
+//! library does without: the socket, the clock, the secrets, and the calls of [`crate::operations`].
 
-pub mod adapter;
-mod app;
-mod attributes;
-mod auth;
-mod aws_chunked;
-mod buckets;
-mod buffer_budget;
-mod checksums;
-mod coalesced_body;
-mod complete_response;
-mod copy;
-mod delete;
+mod body;
+mod dispatch;
 mod errors;
-mod filename_expansion;
-mod get_object;
-mod host;
-mod list;
-mod list_versions;
-mod listing_xml;
+mod listings;
 mod long_copy;
-mod multipart;
-mod operations;
-mod parameters;
-mod put_object;
-mod request_filter;
-mod unconfigured;
-mod unsupported_headers;
-mod xml_document;
+mod memory_budget;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use holdfast_core::ids::RequestId;
-use http::HeaderMap;
+use axum::body::Body;
+use holdfast_core::bucket::KeyState;
+use holdfast_s3::body::{BodyKind, DeclaredBody};
+use holdfast_s3::error::ErrorCode::InvalidAccessKeyId;
+use holdfast_s3::error::S3Result;
+use holdfast_s3::operation::S3Operation;
+use holdfast_s3::request::{S3Endpoint, S3Head};
+use holdfast_s3::response::{self, Account};
+use holdfast_s3::signature::{Signature, SignedPayload};
+use holdfast_s3::{headers, table};
+use http::request::Parts;
+use http::{Request, Response};
+use http_body::Body as _;
+use hyper::body::Incoming;
 
-pub use app::S3App;
-
-use s3s::S3Result;
-use s3s::auth::Credentials;
-use s3s::service::{S3Service, S3ServiceBuilder};
-
+use crate::clock::now_ms;
+use crate::operations::{Backend, OperationError};
 use crate::request_id;
-use crate::s3::adapter::{BucketRef, S3Objects};
+use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
+use body::DecodedBody;
+use dispatch::Call;
+use memory_budget::MemoryBudget;
 
-/// Configuration of the S3 service.
-#[derive(Clone, Debug)]
-pub struct S3Settings {
-    /// Region of this cluster.
-    pub region: String,
-    /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
-    pub base_domains: Vec<String>,
-    /// How long a client may pause while it sends a body.
-    pub body_idle_timeout: Duration,
+/// The S3 service.
+pub struct S3App {
+    backend: Arc<Backend>,
+    endpoint: S3Endpoint,
+    account: Account,
+    documents: MemoryBudget,
+    /// Anybody can send the fields of a form, so they must not compete with documents.
+    form_fields: MemoryBudget,
 }
 
-/// The handlers of all S3 operations.
-pub(crate) struct S3Handlers {
-    pub(crate) objects: Arc<S3Objects>,
-    pub(crate) settings: Arc<S3Settings>,
-    /// Canonical user id. There is one account, and all access keys share its buckets.
-    pub(crate) owner_id: String,
-}
-
-/// Largest XML document accepted. Completing 10,000 parts with checksums takes about 3 MB.
-const XML_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// Largest file in a browser form. `s3s` buffers it in memory.
-const FORM_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
-
-/// Maximum size of all fields of a browser form together.
-const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
-
-/// Builds the `s3s` service.
-#[must_use]
-pub fn service(objects: Arc<S3Objects>, settings: Arc<S3Settings>) -> S3Service {
-    let owner_id = blake3::hash(objects.0.server.view().cluster.as_bytes())
-        .to_hex()
-        .to_string();
-    let mut builder = S3ServiceBuilder::new(S3Handlers {
-        objects: Arc::clone(&objects),
-        settings: Arc::clone(&settings),
-        owner_id,
-    });
-    let mut config = s3s::config::S3Config::default();
-    config.xml_max_body_size = XML_BYTES_MAX;
-    config.post_object_max_file_size = FORM_FILE_BYTES_MAX;
-    config.form_max_field_size = 64 * 1024;
-    config.form_max_fields_size = FORM_FIELDS_BYTES_MAX;
-    builder.set_config(Arc::new(s3s::config::StaticConfigProvider::new(Arc::new(config))));
-    builder.set_auth(auth::Keys(objects));
-    builder.set_access(auth::SignedOnly);
-    builder.set_host(host::Hosts::new(&settings.base_domains));
-    builder.build()
-}
-
-impl S3Handlers {
-    /// Looks up a bucket.
-    pub(crate) async fn bucket(&self, name: &str) -> S3Result<BucketRef> {
-        match self.objects.bucket(name).await {
-            Ok(Some(bucket)) => Ok(bucket),
-            Ok(None) => Err(errors::no_such_bucket()),
-            Err(fault) => Err(errors::read_fault(&fault)),
+impl S3App {
+    #[must_use]
+    pub fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+        Self {
+            endpoint: S3Endpoint {
+                base_domains: config.base_domains.clone(),
+                is_https: config.tls.is_some(),
+                head_bytes_max: config.limits.header_bytes_max,
+                accepts_sigv2: config.presigned_v2,
+            },
+            account: Account {
+                id: blake3::hash(backend.server.view().cluster.as_bytes())
+                    .to_hex()
+                    .to_string(),
+                region: config.region.clone(),
+            },
+            backend,
+            documents: MemoryBudget::default(),
+            form_fields: MemoryBudget::default(),
         }
     }
 
-    /// The owner of all buckets and objects.
-    pub(crate) fn owner(&self) -> s3s::dto::Owner {
-        s3s::dto::Owner {
-            display_name: Some("holdfast".to_owned()),
-            id: Some(self.owner_id.clone()),
+    pub(crate) async fn handle(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        connection: &ConnectionInfo,
+    ) -> Response<MeteredBody<Body>> {
+        let (head, body) = request.into_parts();
+        let log = AccessLogEntry::open(
+            "s3",
+            request_id::next_log_id(),
+            head.method.clone(),
+            head.uri.clone(),
+            connection,
+        );
+        let held_back = head.version == http::Version::HTTP_11 && head.headers.contains_key(http::header::EXPECT);
+        if held_back && body.is_end_stream() {
+            // hyper sends `100 Continue` when a body is first read. It never reads an empty body,
+            // and the aws cli then waits a second for each empty file.
+            connection.continue_first.ask();
+        }
+        let is_head = head.method == http::Method::HEAD;
+        let body = RequestBody::new(body, log.note().clone(), held_back, self.backend.body_idle_timeout);
+        let mut response = self.answer(head, body, &log).await.unwrap_or_else(|error| {
+            let response = response::error(&error, log.path(), log.request_id());
+            response.map(|document| if is_head { Body::empty() } else { document.into() })
+        });
+        headers::set(response.headers_mut(), "x-amz-request-id", log.request_id());
+        log.into_response(response)
+    }
+
+    async fn answer(
+        self: &Arc<Self>,
+        head: Parts,
+        mut body: RequestBody,
+        log: &AccessLogEntry,
+    ) -> S3Result<Response<Body>> {
+        let mut request = S3Head::parse(head, &self.endpoint)?;
+        let row = table::route(&request)?;
+        log.note().identify(row.name, None);
+        let form = match row.body {
+            BodyKind::Form => Some(Box::pin(body::read_form_fields(&request, &mut body, &self.form_fields)).await?),
+            _ => None,
+        };
+        let now_s = now_ms() / 1000;
+        let signature = match &form {
+            Some(form) => form.fields.signature(&self.endpoint)?,
+            None => request.signature(&self.endpoint, now_s)?,
+        };
+        let payload = self.verify(&signature).await?;
+        log.note().identify(row.name, Some(signature.key_id.clone()));
+        row.check(&request)?;
+
+        let (operation, body, _memory) = if let Some(form) = form {
+            let (operation, declared, first) = form.fields.into_put(&mut request, form.reader, now_s)?;
+            (operation, DecodedBody::after(first, body, declared)?, None)
+        } else {
+            let mut body = DecodedBody::new(body, DeclaredBody::of(&request, row.body, payload)?);
+            let (document, memory) = match row.body {
+                BodyKind::Document | BodyKind::PartList => body.read_document(&self.documents).await?,
+                _ => (Vec::new(), None),
+            };
+            (row.parse(&request, &document)?, body, memory)
+        };
+
+        let call = Call {
+            app: Arc::clone(self),
+            request,
+            principal: signature.key_id,
+        };
+        if matches!(operation, S3Operation::CopyObject(..) | S3Operation::UploadPartCopy(..)) {
+            let copy = Box::pin(async move { call.run(operation, body).await });
+            return long_copy::respond(copy, log.path().to_owned(), log.request_id().to_owned()).await;
+        }
+        call.run(operation, body).await
+    }
+
+    async fn verify(&self, signature: &Signature) -> S3Result<SignedPayload> {
+        match self
+            .backend
+            .client
+            .access_key(&signature.key_id)
+            .await
+            .map_err(OperationError::Read)?
+        {
+            Some(key) if key.state == KeyState::Enabled => signature.verify(&key.secret),
+            // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.
+            _ => Err(InvalidAccessKeyId
+                .because("The AWS Access Key Id you provided does not exist in our records.")
+                .with("AWSAccessKeyId", &signature.key_id)),
         }
     }
-}
-
-/// SDKs send this header with the same value for every attempt of a call.
-pub(crate) const INVOCATION_ID: &str = "amz-sdk-invocation-id";
-
-/// The access key id that signed the request. Unsigned requests do not reach the handlers.
-pub(crate) fn principal(credentials: Option<&Credentials>) -> &str {
-    credentials.map_or("", |credentials| credentials.access_key.as_str())
-}
-
-/// The id of a write (rule D7): from the invocation id if there is one, else random.
-pub(crate) fn write_id(
-    headers: &HeaderMap,
-    principal: &str,
-    operation: &str,
-    bucket: &BucketRef,
-    key: &str,
-) -> RequestId {
-    match headers.get(INVOCATION_ID) {
-        Some(id) => request_id::from_invocation(principal, operation, bucket.settings.id, key, id.as_bytes()),
-        None => request_id::random(),
-    }
-}
-
-/// Formats Unix milliseconds as an HTTP date.
-pub(crate) fn http_date(unix_ms: u64) -> String {
-    let time = std::time::UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms));
-    httpdate::fmt_http_date(time.unwrap_or(std::time::UNIX_EPOCH))
-}
-
-/// Converts Unix milliseconds for `s3s`.
-pub(crate) fn timestamp(unix_ms: u64) -> s3s::dto::Timestamp {
-    let time = std::time::UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms));
-    time.unwrap_or(std::time::UNIX_EPOCH).into()
 }

@@ -29,7 +29,7 @@ pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection::ConnectionInfo;
 pub use listen::BindError;
 pub(crate) use prometheus::metrics_page;
-pub(crate) use request_body::{BodyError, RequestBody, STALLED};
+pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use request_stats::{RequestStats, request_stats};
 pub use shutdown::ShutdownSignal;
 pub use tls::{TlsError, TlsReloader};
@@ -43,9 +43,9 @@ use connection::Protocol;
 use listen::Listener;
 use tls::{Acceptor, Alpn};
 
-/// Log directives to append to the user's filter. `s3s` logs each 404 as an error, and the headers
-/// of each request at `debug`.
-pub const LOG_DIRECTIVES: &str = "s3s=off,hyper=warn,h2=warn,rustls=warn,tower=warn,tonic=warn";
+/// Log directives to append to the user's filter. At lower levels, these libraries may log the
+/// headers of requests.
+pub const LOG_DIRECTIVES: &str = "hyper=warn,h2=warn,rustls=warn,tower=warn,tonic=warn";
 
 /// Both ports, open but not served yet.
 pub struct Frontends {

@@ -32,10 +32,6 @@ const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest time to discard.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Error text of a body that arrived too slowly. `s3s` wraps errors so that only their text is
-/// left.
-pub(crate) const STALLED: &str = "the client stopped sending";
-
 /// The timeout here is this many times the handler's.
 const IDLE_TIMEOUT_FACTOR: u32 = 2;
 
@@ -54,7 +50,7 @@ impl std::fmt::Display for BodyError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Broken(error) => error.fmt(f),
-            Self::Stalled => f.write_str(STALLED),
+            Self::Stalled => f.write_str("the client stopped sending"),
             Self::Cut => f.write_str("the client cancelled the request"),
         }
     }

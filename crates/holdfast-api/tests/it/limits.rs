@@ -106,19 +106,38 @@ fn rest_reserves_connections_for_s3() {
     drop(held);
 }
 
-/// Documents are read before authentication, so a client must not keep memory by pausing in one.
+/// Documents and the fields of forms are held whole, so a client must not keep memory by pausing.
 #[test]
-fn a_document_that_stalls_is_refused() {
+fn a_document_or_form_that_stalls_is_refused() {
     let server = Server::start_with(|config| config.limits.body_idle_timeout = Duration::from_millis(200));
-    let mut client = Client::connect(server.s3);
-    client.send(
-        b"POST /things?delete HTTP/1.1\r\nhost: x\r\ncontent-md5: 1B2M2Y8AsgTpgAmY7PhCfg==\r\ncontent-length: 1000\r\n\r\n\
-          <Delete>",
-    );
-    let started = Instant::now();
-    assert_eq!(client.reply(false).unwrap().status, 400);
-    assert!(client.is_closed());
-    assert!(started.elapsed() < Duration::from_secs(5));
+    let form = call("POST", "/things").header("content-type", "multipart/form-data; boundary=a");
+    for request in [call("POST", "/things").query("delete", ""), form] {
+        let mut client = Client::connect(server.s3);
+        client.send(&request.body("never sent").parts().0);
+        let started = Instant::now();
+        assert_eq!(client.reply(false).unwrap().code(), "RequestTimeout");
+        assert!(client.is_closed());
+        assert!(started.elapsed() < Duration::from_secs(5));
+    }
+}
+
+#[test]
+fn the_documents_of_new_buckets_share_64_mib() {
+    let server = Server::start();
+    let (head, _) = call("PUT", "/things")
+        .header("expect", "100-continue")
+        .body(vec![b' '; 4 << 20])
+        .parts();
+    let begin = |status| {
+        let mut client = Client::connect(server.s3);
+        client.send(&head);
+        assert_eq!(client.reply(false).unwrap().status, status);
+        client
+    };
+    let held = [100; 16].map(begin);
+    begin(503);
+    drop(held);
+    begin(100);
 }
 
 #[test]

@@ -6,13 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_api::ingest::IncomingBody;
-use holdfast_api::operations::{Backend, CopyOptions, ListUploads, OperationError as E};
+use holdfast_api::operations::{Backend, OperationError as E};
 use holdfast_api::server::MemoryNode;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::UploadId;
 use holdfast_s3::checksum::Algorithm::{Crc32, Sha1};
 use holdfast_s3::checksum::{ChecksumType::Composite, UploadChecksum};
-use holdfast_s3::multipart::{CompletedPart, UploadCompletion};
+use holdfast_s3::multipart::{CompletedPart, UploadCompletion, UploadName};
+use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
+use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 
 async fn start() -> (Backend, Arc<Bucket>) {
     let backend = Backend::new(MemoryNode::start("key", "secret"), Duration::from_secs(30));
@@ -78,16 +80,29 @@ async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
     }
     for count_max in 1..7 {
         let (mut listed, mut pages, mut next) = (Vec::new(), 0, Some(Default::default()));
-        while let Some(after) = next {
-            let list = ListUploads {
+        while let Some((after, after_upload)) = next {
+            let page = PageQuery {
                 prefix: String::new(),
                 delimiter: "/".into(),
                 after,
                 count_max,
+                is_url_encoded: false,
             };
-            let page = backend.list_uploads(&bucket, list).await.unwrap();
-            listed.extend(page.uploads.into_iter().map(|(_, info)| info.key).chain(page.prefixes));
-            next = page.next.map(|(key, name)| (key, name.map(|name| UploadId(name.id))));
+            let page = backend
+                .list_uploads(&bucket, &UploadsQuery { page, after_upload })
+                .await
+                .unwrap();
+            let last = page.uploads.last().filter(|info| page.next.as_ref() == Some(&info.key));
+            next = page.next.map(|key| {
+                (
+                    key,
+                    last.map(|info| UploadName {
+                        id: info.id.0,
+                        checksum: None,
+                    }),
+                )
+            });
+            listed.extend(page.uploads.into_iter().map(|info| info.key).chain(page.prefixes));
             pages += 1;
         }
         listed.sort();
@@ -109,9 +124,16 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         body.trailing_checksum = |_| Some(Sha1.of(b"abc").value);
         assert_eq!(object.put(body, Vec::new(), options()).await.is_ok(), is_stored);
     }
-    let source = object.copy_source(&Default::default()).await.unwrap();
-    let copy = other.copy(&source, CopyOptions::default(), options()).await;
+    let source = CopyFrom {
+        bucket: "things".into(),
+        key: "k".into(),
+        preconditions: Default::default(),
+    };
+    let changes = CopyChanges {
+        headers: Vec::new(),
+        replaces_headers: false,
+        algorithm: None,
+    };
+    let copy = other.copy(&source, changes, options()).await;
     assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
-    let copy = object.copy(&source, CopyOptions::default(), options()).await;
-    assert_eq!(copy.unwrap_err(), E::CopyOntoItself);
 }

@@ -1,6 +1,6 @@
 //! Bodies in every encoding, with valid and invalid digests. An invalid body is not stored.
 
-use holdfast_api::checksum::{ALGORITHMS, Hasher};
+use holdfast_s3::checksum::Algorithm;
 use sha2::{Digest, Sha256};
 
 use crate::server::Server;
@@ -12,10 +12,8 @@ fn with_bucket() -> Server {
     server
 }
 
-fn sum(algorithm: holdfast_api::checksum::Algorithm, bytes: &[u8]) -> String {
-    let mut hasher = Hasher::new(algorithm);
-    hasher.update(bytes);
-    hasher.finish()
+fn sum(algorithm: Algorithm, bytes: &[u8]) -> String {
+    algorithm.of(bytes).value
 }
 
 fn noise(bytes: usize) -> Vec<u8> {
@@ -37,7 +35,7 @@ fn every_framing_stores_the_same_bytes() {
     let server = with_bucket();
     for size in [0, 1, 4096, 70_000, 3_000_000] {
         let body = noise(size);
-        let crc = sum(ALGORITHMS[0], &body);
+        let crc = sum(Algorithm::Crc32, &body);
         let trailer = || Framing::Trailer(1 << 30, "x-amz-checksum-crc32".to_owned(), crc.clone());
         for framing in [
             Framing::WholeChecksum,
@@ -61,7 +59,7 @@ fn every_framing_stores_the_same_bytes() {
 fn checksums_are_verified_kept_and_told() {
     let server = with_bucket();
     let body = noise(100_000);
-    for algorithm in ALGORITHMS {
+    for algorithm in Algorithm::all() {
         let value = sum(algorithm, &body);
         let in_header = call("PUT", "/things/k")
             .header(algorithm.header(), &value)
@@ -135,7 +133,7 @@ fn a_body_that_is_not_the_one_signed_is_not_stored() {
 #[test]
 fn malformed_framing_is_refused() {
     let server = with_bucket();
-    let crc = sum(ALGORITHMS[0], b"hello");
+    let crc = sum(Algorithm::Crc32, b"hello");
     let put = call("PUT", "/things/wrong")
         .framing(Framing::Trailer(100, "x-amz-checksum-crc32".to_owned(), crc))
         .body("hello");

@@ -94,7 +94,10 @@ fn a_form_stores_each_file_under_its_own_name() {
             (200, content),
             "the file itself stays as it is"
         );
-        let response = format!("{name}, {name}");
+        let mut response = format!("{name}, {name}");
+        if !name.is_ascii() {
+            response = format!("=?UTF-8?B?{}?=", base64(response.as_bytes()));
+        }
         assert_eq!(stored.header("x-amz-meta-name"), Some(response.as_str()));
     }
     let nameless = post(&server, &conditions, &fields, "", "x");
@@ -111,7 +114,7 @@ fn a_policy_is_held_to_the_name_of_the_file() {
     let fields = [("key", "in/${filename}")];
     let upload = |name: &str| post(&server, &conditions, &fields, &format!("; filename=\"{name}\""), "x").status;
     assert_eq!(upload("2026-kelp.jpg"), 204);
-    assert_eq!(upload("2025-kelp.jpg"), 400);
+    assert_eq!(upload("2025-kelp.jpg"), 403);
     assert_eq!(call("GET", "/things/in/2025-kelp.jpg").s3(&server).status, 404);
 }
 

@@ -74,11 +74,13 @@ fn if_range_needs_the_same_version() {
 
 /// Readers of Parquet request the last eight bytes first.
 #[test]
-fn an_empty_object_has_no_last_bytes() {
+fn the_last_bytes_of_an_empty_object_are_none() {
     let server = with_bucket();
     assert_eq!(call("PUT", "/things/empty").s3(&server).status, 200);
     let last = call("GET", "/things/empty").header("range", "bytes=-8").s3(&server);
-    assert_eq!((last.status, last.header("content-range")), (416, Some("bytes */0")));
+    assert_eq!((last.status, last.header("content-range")), (200, None));
+    let first = call("GET", "/things/empty").header("range", "bytes=0-").s3(&server);
+    assert_eq!((first.status, first.header("content-range")), (416, Some("bytes */0")));
 }
 
 /// The server replaces hyper's response to large headers. It once searched all its output for that
@@ -434,18 +436,18 @@ fn many_keys_are_deleted_only_when_the_list_arrived_whole() {
         .s3(&server);
     assert_eq!(wrong.code(), "BadDigest");
     assert_eq!(call("GET", "/things/a").s3(&server).status, 200);
-    let right = delete.s3(&server);
+    assert_eq!(delete.s3(&server).code(), "InvalidRequest");
+    let right = delete_many(&server, list);
     assert_eq!(right.text().matches("<Deleted>").count(), 2, "{}", right.text());
     assert_eq!(call("GET", "/things/a").s3(&server).status, 404);
     assert_eq!(call("GET", "/things/b").s3(&server).status, 200);
-    assert_eq!(
-        call("POST", "/things")
-            .query("delete", "")
-            .body("<Delete>")
-            .s3(&server)
-            .status,
-        400
-    );
+    assert_eq!(delete_many(&server, "<Delete>").code(), "MalformedXML");
+}
+
+fn delete_many(server: &Server, list: &str) -> crate::client::Reply {
+    let md5 = holdfast_s3::checksum::Algorithm::Md5.of(list.as_bytes()).value;
+    let request = call("POST", "/things").query("delete", "").body(list);
+    request.header("content-md5", &md5).s3(server)
 }
 
 /// A key written as `day/<![CDATA[1&2]]>` deleted `day/`: the section was dropped. An emoji written
@@ -458,7 +460,7 @@ fn a_list_of_keys_may_have_cdata_and_character_references() {
     }
     let list = "<Delete><Object><Key>day/<![CDATA[1&2]]></Key></Object>\
                 <Object><Key>&#128512;</Key></Object></Delete>";
-    let reply = call("POST", "/things").query("delete", "").body(list).s3(&server);
+    let reply = delete_many(&server, list);
     assert_eq!(reply.status, 200, "{}", reply.text());
     assert_eq!(call("GET", "/things/day/").s3(&server).status, 200);
     assert_eq!(call("GET", "/things/day/1&2").s3(&server).status, 404);

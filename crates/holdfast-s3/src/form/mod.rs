@@ -18,7 +18,7 @@ use crate::error::ErrorCode::AccessDenied;
 use crate::error::{S3Error, S3Result};
 use crate::limits::FORM_FIELDS_BYTES_MAX;
 use crate::operation::S3Operation;
-use crate::request::{S3Endpoint, S3Request, header_line};
+use crate::request::{S3Endpoint, S3Head, header_line};
 use crate::signature::{Signature, v2, v4};
 use crate::{names, object_headers, table, xml};
 pub use parts::{FileDecoder, FormReader};
@@ -93,7 +93,7 @@ impl FormFields {
     /// the put, its body, and the bytes of that body that came with the fields.
     pub fn into_put(
         mut self,
-        request: &mut S3Request,
+        request: &mut S3Head,
         reader: FormReader,
         now_s: u64,
     ) -> S3Result<(S3Operation, DeclaredBody, Bytes)> {

@@ -14,7 +14,7 @@ use super::FormFields;
 use crate::error::ErrorCode::{EntityTooSmall, InvalidArgument, MalformedPOSTRequest, PreconditionFailed};
 use crate::error::{S3Error, S3Result};
 use crate::limits::FORM_FIELDS_BYTES_MAX;
-use crate::request::S3Request;
+use crate::request::S3Head;
 
 const FIELDS_MAX: usize = 1_000;
 /// RFC 2046 allows 70 characters. Some clients take more.
@@ -77,7 +77,7 @@ enum State {
 }
 
 impl FormReader {
-    pub fn new(request: &S3Request) -> S3Result<Self> {
+    pub fn new(request: &S3Head) -> S3Result<Self> {
         let kind = request.header(CONTENT_TYPE).unwrap_or_default();
         if !kind.to_ascii_lowercase().starts_with("multipart/form-data") {
             return Err(PreconditionFailed.because("Bucket POST must be of the enclosure-type multipart/form-data."));

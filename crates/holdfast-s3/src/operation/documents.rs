@@ -8,11 +8,11 @@ use crate::error::{S3Error, S3Result};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::preconditions::unquoted;
-use crate::request::S3Request;
+use crate::request::S3Head;
 use crate::xml::{self, Element, malformed};
 use crate::{headers, names};
 
-pub(crate) fn create_bucket(_: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+pub(crate) fn create_bucket(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     if document.is_empty() {
         return Ok(S3Operation::CreateBucket { region: None });
     }
@@ -47,7 +47,7 @@ pub struct DeleteEntry {
     pub error: Option<S3Error>,
 }
 
-pub(crate) fn delete_objects(request: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+pub(crate) fn delete_objects(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     // A list that was damaged on the way would delete the wrong objects.
     if request
         .header("content-md5")
@@ -87,7 +87,7 @@ fn delete_entry(mut object: Element) -> S3Result<DeleteEntry> {
     Ok(DeleteEntry { key, version, error })
 }
 
-pub(crate) fn complete_upload(request: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+pub(crate) fn complete_upload(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     let no_parts = || malformed("CompleteMultipartUpload must have a part");
     let mut root = xml::parse(
         Some(document).filter(|bytes| !bytes.is_empty()).ok_or_else(no_parts)?,

@@ -6,7 +6,7 @@ use crate::error::{S3Error, S3Result};
 use crate::headers;
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::multipart::UploadName;
-use crate::request::S3Request;
+use crate::request::S3Head;
 use crate::url::Parameters;
 
 const BUCKETS_MAX: u64 = 10_000;
@@ -61,12 +61,12 @@ pub(crate) enum Style {
     },
 }
 
-pub(crate) fn objects(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn objects(request: &S3Head) -> S3Result<S3Operation> {
     let page = PageQuery::parse(&request.query, "marker", "max-keys")?;
     Ok(S3Operation::ListObjects(ObjectsQuery { page, style: Style::V1 }))
 }
 
-pub(crate) fn objects_v2(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn objects_v2(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let invalid = |name, rule| S3Error::invalid_argument(name, &query.text(name), rule);
     let mut page = PageQuery::parse(query, "start-after", "max-keys")?;
     let token = query.get("continuation-token");
@@ -91,7 +91,7 @@ pub(crate) fn continuation_token(key: &str) -> String {
     format!("{TOKEN_VERSION}{}", base64(key.as_bytes()))
 }
 
-pub(crate) fn versions(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn versions(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let page = PageQuery::parse(query, "key-marker", "max-keys")?;
     let style = Style::Versions {
         version_marker: query.text("version-id-marker"),
@@ -106,7 +106,7 @@ pub struct UploadsQuery {
     pub after_upload: Option<UploadName>,
 }
 
-pub(crate) fn uploads(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn uploads(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let page = PageQuery::parse(query, "key-marker", "max-uploads")?;
     // S3 ignores the marker of an upload without the marker of a key.
     let marker = query
@@ -135,7 +135,7 @@ impl PartsQuery {
     }
 }
 
-pub(crate) fn parts(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn parts(request: &S3Head) -> S3Result<S3Operation> {
     let page = PartsQuery::parse(request.query.get("max-parts"), request.query.get("part-number-marker"))?;
     Ok(S3Operation::ListParts(objects::upload(request)?, page))
 }
@@ -150,7 +150,7 @@ pub struct BucketsQuery {
     pub(crate) with_region: bool,
 }
 
-pub(crate) fn buckets(S3Request { query, .. }: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn buckets(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let count_max = number("max-buckets", query.get("max-buckets"))?.unwrap_or(BUCKETS_MAX);
     if !(1..=BUCKETS_MAX).contains(&count_max) {
         return Err(S3Error::invalid_argument(

@@ -1,4 +1,4 @@
-//! What a request asks for, as types. Bucket and key stay in the [`crate::request::S3Request`].
+//! What a request asks for, as types. Bucket and key stay in the [`crate::request::S3Head`].
 
 pub mod documents;
 pub mod listings;

@@ -12,7 +12,7 @@ use crate::multipart::{UploadName, part_number};
 use crate::object_headers::{self, WEBSITE_REDIRECT};
 use crate::preconditions::Preconditions;
 use crate::range::ByteRange;
-use crate::request::{S3Request, header_line};
+use crate::request::{S3Head, header_line};
 use crate::{names, table, url};
 
 /// The inputs of GetObject and HeadObject.
@@ -28,7 +28,7 @@ pub struct ReadOptions {
     pub overrides: Vec<(HeaderName, HeaderValue)>,
 }
 
-pub(crate) fn read(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn read(request: &S3Head) -> S3Result<S3Operation> {
     let range = request.header(RANGE).and_then(|value| ByteRange::parse(&value));
     let part_number = request.query.get("partNumber").map(part_number).transpose()?;
     if range.is_some() && part_number.is_some() {
@@ -66,7 +66,7 @@ impl AttributesQuery {
     }
 }
 
-pub(crate) fn attributes(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn attributes(request: &S3Head) -> S3Result<S3Operation> {
     const KNOWN: &str = "ETag Checksum ObjectParts StorageClass ObjectSize";
     let names = request
         .header("x-amz-object-attributes")
@@ -87,7 +87,7 @@ pub(crate) fn attributes(request: &S3Request) -> S3Result<S3Operation> {
     }))
 }
 
-pub(crate) fn put(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn put(request: &S3Head) -> S3Result<S3Operation> {
     object_headers::from_request(&request.head.headers).map(S3Operation::PutObject)
 }
 
@@ -109,7 +109,7 @@ pub struct CopyChanges {
     pub algorithm: Option<Algorithm>,
 }
 
-fn copy_source(request: &S3Request) -> S3Result<CopyFrom> {
+fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     let value = request.header("x-amz-copy-source").unwrap_or_default();
     let invalid = || S3Error::invalid_argument("x-amz-copy-source", &value, "must be BUCKET/KEY, percent-encoded");
     let (path, version) = value
@@ -135,7 +135,7 @@ fn copy_source(request: &S3Request) -> S3Result<CopyFrom> {
     })
 }
 
-pub(crate) fn copy(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
     let source = copy_source(request)?;
     let replaces_headers = match request.header("x-amz-metadata-directive").as_deref() {
         None | Some("" | "COPY") => false,
@@ -168,7 +168,7 @@ pub(crate) fn copy(request: &S3Request) -> S3Result<S3Operation> {
     Ok(S3Operation::CopyObject(source, options))
 }
 
-pub(crate) fn create_upload(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn create_upload(request: &S3Head) -> S3Result<S3Operation> {
     let [algorithm, kind] =
         [ALGORITHM_HEADER, TYPE_HEADER].map(|name| request.header(name).filter(|value| !value.is_empty()));
     let checksum = UploadChecksum::from_names(algorithm.as_deref(), kind.as_deref())?;
@@ -178,16 +178,16 @@ pub(crate) fn create_upload(request: &S3Request) -> S3Result<S3Operation> {
     ))
 }
 
-pub(super) fn upload(request: &S3Request) -> S3Result<UploadName> {
+pub(super) fn upload(request: &S3Head) -> S3Result<UploadName> {
     UploadName::parse(&request.query.text("uploadId"))
 }
 
-pub(crate) fn upload_part(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn upload_part(request: &S3Head) -> S3Result<S3Operation> {
     let number = part_number(&request.query.text("partNumber"))?;
     Ok(S3Operation::UploadPart(upload(request)?, number))
 }
 
-pub(crate) fn copy_part(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn copy_part(request: &S3Head) -> S3Result<S3Operation> {
     let number = part_number(&request.query.text("partNumber"))?;
     let range = request
         .header("x-amz-copy-source-range")
@@ -210,6 +210,6 @@ pub(crate) fn copy_part(request: &S3Request) -> S3Result<S3Operation> {
     ))
 }
 
-pub(crate) fn abort_upload(request: &S3Request) -> S3Result<S3Operation> {
+pub(crate) fn abort_upload(request: &S3Head) -> S3Result<S3Operation> {
     upload(request).map(S3Operation::AbortMultipartUpload)
 }

@@ -79,7 +79,7 @@ pub fn objects(
                         xml.markup("<VersionId>null</VersionId><IsLatest>true</IsLatest>");
                     }
                     xml.date("LastModified", object.modified_ms);
-                    xml.etag(object.etag);
+                    xml.etag_between("&quot;", object.etag);
                     checksum_names(xml, object.checksum);
                     xml.value("Size", object.size);
                     if !matches!(query.style, Style::V2 { with_owner: false, .. }) {

@@ -80,9 +80,16 @@ fn set_object_checksum(response: &mut HeaderMap, checksum: Option<&Checksum>) {
 /// Elements that several documents have.
 impl XmlWriter {
     fn etag(&mut self, etag: &str) {
-        self.markup("<ETag>&quot;");
-        self.characters(etag);
-        self.markup("&quot;</ETag>");
+        self.etag_between("\"", etag);
+    }
+
+    /// Listings escape the quotes, and other answers do not. Scripts without an XML parser rely on it.
+    fn etag_between(&mut self, quote: &'static str, etag: &str) {
+        self.element("ETag", |xml| {
+            xml.markup(quote);
+            xml.characters(etag);
+            xml.markup(quote);
+        });
     }
 
     fn part_checksum(&mut self, checksum: Option<&Checksum>) {

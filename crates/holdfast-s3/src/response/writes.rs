@@ -8,7 +8,7 @@ use crate::checksum::{ALGORITHM_HEADER, Checksum, TYPE_HEADER};
 use crate::form::FormSuccess;
 use crate::multipart::UploadName;
 use crate::operation::documents::DeleteList;
-use crate::request::S3Request;
+use crate::request::S3Head;
 use crate::{headers, url};
 
 /// An object or a part that was written.
@@ -34,7 +34,7 @@ impl WriteResult<'_> {
 
     /// The answer to a form. `location` is the URL of the object.
     #[must_use]
-    pub fn posted(&self, request: &S3Request, mut location: String, success: &FormSuccess) -> S3Response {
+    pub fn posted(&self, request: &S3Head, mut location: String, success: &FormSuccess) -> S3Response {
         let status = match success {
             FormSuccess::Status(status) => *status,
             FormSuccess::Redirect(target) => {
@@ -85,7 +85,7 @@ impl WriteResult<'_> {
 }
 
 #[must_use]
-pub fn upload_created(request: &S3Request, upload: UploadName) -> S3Response {
+pub fn upload_created(request: &S3Head, upload: UploadName) -> S3Response {
     let mut response = document("InitiateMultipartUploadResult", |xml| {
         xml.text("Bucket", &request.bucket);
         xml.text("Key", &request.key);
@@ -99,11 +99,11 @@ pub fn upload_created(request: &S3Request, upload: UploadName) -> S3Response {
 }
 
 #[must_use]
-pub fn upload_completed(request: &S3Request, location: &str, etag: &str, checksum: Option<&Checksum>) -> S3Response {
+pub fn upload_completed(request: &S3Head, location: &str, etag: &str, checksum: Option<&Checksum>) -> S3Response {
     located("CompleteMultipartUploadResult", request, location, etag, checksum)
 }
 
-fn located(root: &str, request: &S3Request, location: &str, etag: &str, checksum: Option<&Checksum>) -> S3Response {
+fn located(root: &str, request: &S3Head, location: &str, etag: &str, checksum: Option<&Checksum>) -> S3Response {
     document(root, |xml| {
         xml.text("Location", location);
         xml.text("Bucket", &request.bucket);

@@ -9,7 +9,7 @@ use crate::error::ErrorCode::{AccessDenied, InvalidRequest};
 use crate::error::{S3Error, S3Result};
 use crate::form::FormFields;
 use crate::limits::EXPIRES_S_MAX;
-use crate::request::{S3Endpoint, S3Request};
+use crate::request::{S3Endpoint, S3Head};
 use crate::{headers, table};
 
 /// The parameters that the signature covers, as botocore has them.
@@ -22,8 +22,8 @@ pub(super) fn unsupported() -> S3Error {
         .because("The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.")
 }
 
-pub(crate) fn of_url(request: &S3Request, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
-    let S3Request { head, query, .. } = request;
+pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
+    let S3Head { head, query, .. } = request;
     // The signature does not cover newer sub-resources. So a URL for `DELETE /bucket?encryption`
     // would also delete the bucket.
     if !endpoint.accepts_sigv2 || (head.method == Method::DELETE && request.key.is_empty()) {

@@ -17,7 +17,7 @@ use crate::body::BodyKind;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::operation::{S3Operation, Unset};
-use crate::request::S3Request;
+use crate::request::S3Head;
 pub use rows::PUT_OBJECT;
 use rows::{HEADERS, MISSING_FEATURES, PARAMETERS, ROWS, SUB_RESOURCES, WITHOUT_EFFECT};
 
@@ -43,13 +43,13 @@ enum Target {
 }
 
 enum Parser {
-    Head(fn(&S3Request) -> S3Result<S3Operation>),
-    Document(fn(&S3Request, &[u8]) -> S3Result<S3Operation>),
+    Head(fn(&S3Head) -> S3Result<S3Operation>),
+    Document(fn(&S3Head, &[u8]) -> S3Result<S3Operation>),
     Unset(Unset),
 }
 
 /// The operation that a request asks for: the first row that fits.
-pub fn route(request: &S3Request) -> S3Result<&'static OperationRow> {
+pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
     let target = match (request.bucket.is_empty(), request.key.is_empty()) {
         (true, _) => Target::Service,
         (false, true) => Target::Bucket,
@@ -97,7 +97,7 @@ pub fn refuse_unkept(name: &str, value: &str) -> S3Result<()> {
 
 impl OperationRow {
     /// Refuses parameters and headers that this operation would drop.
-    pub fn check(&self, request: &S3Request) -> S3Result<()> {
+    pub fn check(&self, request: &S3Head) -> S3Result<()> {
         for (name, value) in request.query.iter() {
             self.check_parameter(name, value)?;
             if request.query.get(name) != Some(value) && lists(PARAMETERS, name, value) {
@@ -120,7 +120,8 @@ impl OperationRow {
             Ok(())
         } else if lists(self.refused, name, value) {
             Err(S3Error::not_implemented(&format!("{} with {name}", self.name)))
-        } else if lists(PARAMETERS, name, value) {
+        } else if lists(PARAMETERS, name, value) || (!is_read && !value.is_empty() && lists(SUB_RESOURCES, name, value))
+        {
             // Some clients send all parameters of both kinds of listing, with empty values.
             if is_read && value.is_empty() {
                 Ok(())
@@ -164,7 +165,7 @@ impl OperationRow {
     }
 
     /// Parses a request that has passed [`OperationRow::check`], with its XML document if it has one.
-    pub fn parse(&self, request: &S3Request, document: &[u8]) -> S3Result<S3Operation> {
+    pub fn parse(&self, request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
         crate::operation::check_version(request.query.get("versionId"), self.name == "DeleteObject")?;
         match self.parser {
             Parser::Head(parse) => parse(request),

@@ -8,7 +8,7 @@ use crate::error::ErrorCode;
 use crate::error::S3Result;
 use crate::operation::Unset::{Deleted, Empty, Missing, OwnerOnly};
 use crate::operation::{S3Operation, Unset, documents, listings, objects};
-use crate::request::S3Request;
+use crate::request::S3Head;
 
 /// Parameters that name an operation.
 pub(super) const SUB_RESOURCES: &str = "abac accelerate acl analytics annotation attributes cors \
@@ -181,14 +181,14 @@ const fn new(name: &'static str, (method, target, selectors): Route, parser: Par
     }
 }
 
-const fn row(name: &'static str, route: Route, parse: fn(&S3Request) -> S3Result<S3Operation>) -> OperationRow {
+const fn row(name: &'static str, route: Route, parse: fn(&S3Head) -> S3Result<S3Operation>) -> OperationRow {
     new(name, route, Parser::Head(parse))
 }
 
 const fn document(
     name: &'static str,
     route: Route,
-    parse: fn(&S3Request, &[u8]) -> S3Result<S3Operation>,
+    parse: fn(&S3Head, &[u8]) -> S3Result<S3Operation>,
 ) -> OperationRow {
     new(name, route, Parser::Document(parse)).with_body(BodyKind::Document)
 }

@@ -7,7 +7,7 @@ use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::form::FormReader;
 use holdfast_s3::operation::S3Operation;
-use holdfast_s3::request::{S3Endpoint, S3Request};
+use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::signature::sign::RequestSigner;
 use holdfast_s3::table;
 use http::request::Parts;
@@ -47,7 +47,7 @@ pub fn read(head: Parts, body: &[u8], piece_bytes: usize) -> S3Result<(String, S
         head_bytes_max: 32 * 1024,
         accepts_sigv2: true,
     };
-    let mut request = S3Request::parse(head, &endpoint)?;
+    let mut request = S3Head::parse(head, &endpoint)?;
     let row = table::route(&request)?;
     let mut pieces = body.chunks(piece_bytes);
     let (put, mut declared, first) = if row.body == BodyKind::Form {

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
 use reqwest::{Client, Method, RequestBuilder, Url};
 use serde_json::Value;
@@ -94,29 +95,16 @@ impl SignedRestClient {
     fn signed(&self, method: Method, url: Url) -> Result<RequestBuilder, Failure> {
         let not_signed =
             |why: String| Failure::usage(format!("a request cannot be signed: {why}"), "check --rest-endpoint");
-        let date = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let host = match (url.host_str(), url.port()) {
-            (Some(host), Some(port)) => format!("{host}:{port}"),
-            (host, _) => host.unwrap_or_default().to_owned(),
+        let request = http::Request::builder().method(&method).uri(url.as_str()).body(());
+        let (mut head, ()) = request.map_err(|error| not_signed(error.to_string()))?.into_parts();
+        let signer = RequestSigner {
+            key_id: &self.key_id,
+            secret: &self.secret,
+            region: &self.region,
+            now_s: Timestamp::now().as_second().unsigned_abs(),
         };
-        let request = http::Request::builder()
-            .method(method.clone())
-            .uri(url.as_str())
-            .header("host", host)
-            .header("x-amz-date", &date)
-            .header("x-amz-content-sha256", "UNSIGNED-PAYLOAD")
-            .body(());
-        let (head, ()) = request.map_err(|error| not_signed(error.to_string()))?.into_parts();
-        let signature = holdfast_api::sigv4::authorization(&head, &self.key_id, &self.secret, &self.region);
-        Ok(self
-            .http
-            .request(method, url)
-            .header("x-amz-date", date)
-            .header("x-amz-content-sha256", "UNSIGNED-PAYLOAD")
-            .header(
-                "authorization",
-                signature.map_err(|error| not_signed(error.to_string()))?,
-            ))
+        signer.sign(&mut head).map_err(|error| not_signed(error.message))?;
+        Ok(self.http.request(method, url).headers(head.headers))
     }
 }
 

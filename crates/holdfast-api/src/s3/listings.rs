@@ -1,0 +1,91 @@
+//! Lists objects, uploads and parts, and lends their entries to the writer of the answer.
+
+use holdfast_core::bucket::Bucket;
+use holdfast_core::ids::UploadId;
+use holdfast_core::request::{List, PageEntry, UploadInfo};
+use holdfast_s3::checksum::{Algorithm, ChecksumType, UploadChecksum};
+use holdfast_s3::error::S3Result;
+use holdfast_s3::multipart::UploadName;
+use holdfast_s3::operation::listings::{ObjectsQuery, PartsQuery, UploadsQuery};
+use holdfast_s3::response::S3Response;
+use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSummary};
+
+use super::S3App;
+use super::dispatch::part_result;
+use crate::operations::ObjectRef;
+
+impl S3App {
+    pub(super) async fn list_objects(&self, bucket: &Bucket, query: &ObjectsQuery) -> S3Result<S3Response> {
+        let list = List {
+            settings: bucket.settings,
+            prefix: query.page.prefix.clone(),
+            delimiter: query.page.delimiter.clone(),
+            after: query.page.after.clone(),
+            count_max: query.page.count_max,
+        };
+        let found = self.backend.list(list).await?;
+        let mut page = ListingPage {
+            entries: Vec::with_capacity(found.entries.len()),
+            prefixes: Vec::new(),
+            next: found.next.as_deref(),
+        };
+        let checksum = |(name, value)| Some((Algorithm::from_header(name)?, ChecksumType::of(value)));
+        for entry in &found.entries {
+            match entry {
+                PageEntry::CommonPrefix(prefix) => page.prefixes.push(prefix),
+                PageEntry::Object { key, record } => {
+                    page.entries.extend(record.visible().map(|version| ObjectSummary {
+                        key,
+                        etag: version.content.etag,
+                        size: version.content.size,
+                        modified_ms: version.dot.tick.millis(),
+                        checksum: version.content.headers().find_map(checksum),
+                    }))
+                }
+            }
+        }
+        Ok(listings::objects(&self.account, &bucket.name, query, &page))
+    }
+
+    pub(super) async fn list_uploads(&self, bucket: &Bucket, query: &UploadsQuery) -> S3Result<S3Response> {
+        let found = self.backend.list_uploads(bucket, query).await?;
+        let page = ListingPage {
+            entries: found.uploads.iter().map(summary).collect(),
+            prefixes: found.prefixes.iter().map(String::as_str).collect(),
+            next: found.next.as_deref(),
+        };
+        Ok(listings::uploads(&self.account, &bucket.name, query, &page))
+    }
+
+    pub(super) async fn list_parts(
+        &self,
+        object: ObjectRef<'_>,
+        upload: UploadName,
+        query: PartsQuery,
+    ) -> S3Result<S3Response> {
+        let page = object
+            .list_parts(UploadId(upload.id), query.after, query.count_max)
+            .await?;
+        let parts = page.parts.iter().map(|part| (part.number, part_result(part)));
+        Ok(listings::parts(
+            &self.account,
+            &object.bucket.name,
+            &summary(&page.upload),
+            query,
+            parts,
+            page.next,
+        ))
+    }
+}
+
+fn summary(upload: &UploadInfo) -> UploadSummary<'_> {
+    UploadSummary {
+        key: &upload.key,
+        name: UploadName {
+            id: upload.id.0,
+            checksum: UploadChecksum::stored(&upload.headers),
+        },
+        initiator: &upload.initiator,
+        created_ms: upload.created_ms,
+    }
+}
