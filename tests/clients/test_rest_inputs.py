@@ -270,7 +270,8 @@ with check("every route refuses the parameters of all other routes"):
     parameters = {name for op in ROUTES for name, place in inputs_of(op).items() if place == "query"}
     for op in (op for op, (_, _, route) in ROUTES.items() if "401" in route["responses"]):
         given = {name: "none" for name, place in inputs_of(op).items() if place == "path"} | needs(op)
-        for name in parameters - inputs_of(op).keys() - ({"key"} if op == "post_form" else set()):
+        quorums = {"r", "w", "wait"} if inputs_of(op).keys() & {"r", "w"} else set()
+        for name in parameters - inputs_of(op).keys() - quorums - ({"key"} if op == "post_form" else set()):
             response = call(op, given | {name: 1})
             assert response.status_code == 400 and (op == "look_at_object" or f"`{name}`" in response.text), (op, name)
 

@@ -1,9 +1,9 @@
 //! Refuses parameters and headers that a route would drop. The OpenAPI document says what each
 //! route takes.
 //!
-//! A write refuses every parameter that it does not take: `PUT …/objects/film?part=2` would replace
-//! the object with one part. A read refuses those that mean something elsewhere, and lets others
-//! pass, because clients add made-up ones to get past caches.
+//! A parameter that means something on another route or in S3 is refused: `PUT …/objects/film?part=2`
+//! would replace the object with one part. Others pass, because clients add their own for tracing,
+//! or to get past caches.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -11,24 +11,13 @@ use std::sync::LazyLock;
 use axum::extract::{MatchedPath, Query, Request};
 use holdfast_s3::checksum::{HEADER_PREFIX, TYPE_HEADER};
 use holdfast_s3::object_headers::is_stored;
+use holdfast_s3::table::defines_parameter;
 use http::Method;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{Operation, ParameterIn};
 
 use crate::object_validation::refuse_unkept;
 use crate::problem::{ApiResult, Problem};
-
-/// Parameters by which an S3 client asks for something other than the object.
-const S3_SELECTORS: [&str; 8] = [
-    "acl",
-    "annotation",
-    "attributes",
-    "partNumber",
-    "tagging",
-    "uploadId",
-    "uploads",
-    "versionId",
-];
 
 /// The routes of the API by path.
 static ROUTES: LazyLock<BTreeMap<String, Vec<RouteInputs>>> = LazyLock::new(|| {
@@ -99,7 +88,10 @@ pub(super) async fn check(path: MatchedPath, request: Request) -> ApiResult<Requ
     let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text(), "correct the query string"))?;
     for (name, _) in query.iter().filter(|(name, _)| !route.parameters.contains(name)) {
         let is_ours = ROUTES.values().flatten().any(|other| other.parameters.contains(name));
-        if !route.method.is_safe() || is_ours || S3_SELECTORS.contains(&name.as_str()) {
+        // A client may send its quorums with every request about an object. Each uses its own.
+        let has = |name: &str| route.parameters.iter().any(|known| known == name);
+        let is_other_quorum = matches!(name.as_str(), "r" | "w" | "wait") && (has("r") || has("w"));
+        if (is_ours || defines_parameter(name)) && !is_other_quorum {
             return Err(Problem::bad_request(
                 format!("this route has no parameter `{name}`"),
                 "check the path, or omit the parameter; GET /v1/openapi.json lists what each route takes",

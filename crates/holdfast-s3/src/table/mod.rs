@@ -81,6 +81,12 @@ pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
         })
 }
 
+/// Whether this parameter means something to some operation of S3.
+#[must_use]
+pub fn defines_parameter(name: &str) -> bool {
+    lists(PARAMETERS, name, "") || lists(SUB_RESOURCES, name, "")
+}
+
 /// Refuses an `x-amz-` header that S3 defines, unless it asks for nothing. REST and gRPC call this
 /// for the headers that they do not keep.
 pub fn refuse_unkept(name: &str, value: &str) -> S3Result<()> {
