@@ -497,6 +497,7 @@ def conflicts(opened):
             page.get_by_label("Type anna.txt to go on").fill("anna.txt")
             drop.click()
             page.get_by_text("has one version again").first.wait_for()
+            s3_client().put_object(Bucket="carts", Key="ben-1.txt", Body=b"older")
             decide("ben.txt")
             page.get_by_role("button", name="Keep 2 versions").click()
             page.get_by_role("link", name="ben-2.txt").wait_for()
@@ -507,10 +508,11 @@ def conflicts(opened):
             opened.assert_no_complaints()
         read = lambda key: s3_client().get_object(Bucket="carts", Key=key)["Body"].read().decode().split()
         assert read("anna.txt") == ["apples", "pears", "bread", "milk"], read("anna.txt")
-        assert sorted([read("ben-1.txt")[-1], read("ben-2.txt")[-1]]) == ["bread", "milk"]
+        assert read("ben-1.txt") == ["older"]
+        assert sorted([read("ben-3.txt")[-1], read("ben-2.txt")[-1]]) == ["bread", "milk"]
         assert read("carl.txt") == ["apples", "plums", "bread", "milk"]
         told, _ = objects.rest("GET", "/v1/buckets/carts/objects/")
-        assert [one["siblings"] for one in told["objects"]] == [1] * 4, told["objects"]
+        assert [one["siblings"] for one in told["objects"]] == [1] * 5, told["objects"]
 
 
 def keys(opened):

@@ -63,7 +63,13 @@ export async function show(main, { name, query, signal }) {
     }));
   };
   const keepAll = attempt(async () => {
-    const names = values.map((_, index) => numbered(key, index + 1));
+    const names = [];
+    for (let number = 1; names.length < values.length; number++) {
+      // An object of this name would be the first in the listing.
+      const prefix = numbered(key, number);
+      const { objects } = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`, { prefix });
+      if (objects[0]?.key !== prefix) names.push(prefix);
+    }
     for (const [index, one] of values.entries()) {
       await ask("PUT", at(name, "objects", names[index]), { body: await bodyOf(one), headers: { "Content-Type": one.headers["content-type"] || "application/octet-stream" } });
     }
@@ -78,7 +84,7 @@ export async function show(main, { name, query, signal }) {
     compared,
     h("div", { class: "two after" },
       h("section", { class: "sheet stack" }, h("h2", {}, "Keep all"),
-        h("p", { class: "dim" }, `Saves them as ${values.map((_, index) => numbered(leaf(key), index + 1)).join(", ")}, and deletes ${leaf(key)}.`),
+        h("p", { class: "dim" }, `Saves them as ${values.map((_, index) => numbered(leaf(key), index + 1)).join(", ")}, and deletes ${leaf(key)}. Numbers that are taken are skipped.`),
         h("button", { type: "button", on: { click: keepAll } }, `Keep ${counted(values.length, "version")}`)),
       merge(values, write, decided, key, name, signal)));
   if (values.length === 2 && values.every((one) => isText(one, key) && one.size <= DIFF_MAX)) {
