@@ -58,22 +58,25 @@ impl Preconditions {
     #[must_use]
     pub fn evaluate(&self, etag: &str, modified_ms: u64) -> PreconditionResult {
         let modified_s = modified_ms / 1000;
-        let holds = |list: &str| list.split(',').any(|tag| tag.trim() == "*" || unquoted(tag) == etag);
+        // `If-Match` compares strongly, and `If-None-Match` takes weak tags, too (§8.8.3.2).
+        let holds = |list: &str, takes_weak: bool| {
+            let mut tags = list.split(',').map(str::trim);
+            tags.any(|tag| tag == "*" || (unquoted(tag) == etag && (takes_weak || !tag.starts_with("W/"))))
+        };
         match (&self.if_match, self.if_unmodified_since_s) {
-            (Some(list), _) if !holds(list) => return PreconditionResult::Failed,
+            (Some(list), _) if !holds(list, false) => return PreconditionResult::Failed,
             (None, Some(since)) if modified_s > since => return PreconditionResult::Failed,
             _ => {}
         }
         match (&self.if_none_match, self.if_modified_since_s) {
-            (Some(list), _) if holds(list) => PreconditionResult::NotModified,
+            (Some(list), _) if holds(list, true) => PreconditionResult::NotModified,
             (None, Some(since)) if modified_s <= since => PreconditionResult::NotModified,
             _ => PreconditionResult::Proceed,
         }
     }
 }
 
-/// An ETag without its quotes, which S3 does not demand. A weak one counts as strong: all of ours
-/// are strong, and proxies that compress weaken them.
+/// An ETag without its quotes, which S3 does not demand, and without the mark of a weak one.
 #[must_use]
 pub fn unquoted(tag: &str) -> &str {
     tag.trim().trim_start_matches("W/").trim_matches('"')
@@ -95,7 +98,9 @@ mod tests {
     fn an_etag_overrides_the_date_beside_it() {
         let (before, then) = ("Thu, 01 Jan 1970 00:00:09 GMT", "Thu, 01 Jan 1970 00:00:10 GMT");
         for (lines, result) in [
-            (&[("if-match", "\"a\", W/\"e\"")][..], Proceed),
+            (&[("if-match", "\"a\", \"e\"")][..], Proceed),
+            (&[("if-match", "W/\"e\"")], Failed),
+            (&[("if-none-match", "W/\"e\"")], NotModified),
             (&[("if-match", "\"f\"")], Failed),
             (&[("if-match", "e"), ("if-unmodified-since", before)], Proceed),
             (&[("if-unmodified-since", before)], Failed),

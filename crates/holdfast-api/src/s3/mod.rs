@@ -104,7 +104,10 @@ impl S3App {
         let row = table::route(&request)?;
         log.note().identify(row.name, None);
         let form = match row.body {
-            BodyKind::Form => Some(Box::pin(body::read_form_fields(&request, &mut body, &self.form_fields)).await?),
+            BodyKind::Form => {
+                row.check(&request)?;
+                Some(Box::pin(body::read_form_fields(&request, &mut body, &self.form_fields)).await?)
+            }
             _ => None,
         };
         let now_s = now_ms() / 1000;
@@ -114,12 +117,12 @@ impl S3App {
         };
         let payload = self.verify(&signature).await?;
         log.note().identify(row.name, Some(signature.key_id.clone()));
-        row.check(&request)?;
 
         let (operation, body, _memory) = if let Some(form) = form {
             let (operation, declared, first) = form.fields.into_put(&mut request, form.reader, now_s)?;
             (operation, DecodedBody::after(first, body, declared)?, None)
         } else {
+            row.check(&request)?;
             let mut body = DecodedBody::new(body, DeclaredBody::of(&request, row.body, payload)?);
             let (document, memory) = match row.body {
                 BodyKind::Document | BodyKind::PartList => body.read_document(&self.documents).await?,

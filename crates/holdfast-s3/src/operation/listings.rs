@@ -33,7 +33,7 @@ impl PageQuery {
             after: query.text(marker),
             count_max: page_size(count, query.get(count))?,
             is_url_encoded: match query.get("encoding-type") {
-                None => false,
+                None | Some("") => false,
                 Some("url") => true,
                 Some(other) => return Err(S3Error::invalid_argument("encoding-type", other, "must be url")),
             },

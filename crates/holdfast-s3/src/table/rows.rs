@@ -23,7 +23,8 @@ pub(super) const PARAMETERS: &str = "annotation-prefix annotationName bucket-reg
     select-type start-after upload-id-marker uploadId version-id-marker versionId";
 /// Headers that ask for nothing but what Holdfast does anyway.
 pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
-    x-amz-acl=bucket-owner-read x-amz-storage-class=STANDARD x-amz-tagging= x-amz-request-payer x-amz-security-token";
+    x-amz-acl=bucket-owner-read x-amz-storage-class= x-amz-storage-class=STANDARD x-amz-tagging= \
+    x-amz-request-payer x-amz-security-token";
 /// Headers that ask for features which Holdfast does not have.
 pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
     x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
@@ -51,7 +52,7 @@ const READ: &[&str] = &[
 ];
 const PAGE: &str = "prefix delimiter encoding-type";
 /// Some clients send the headers of an object again with each step of its upload.
-const REPEATED: &str = "x-amz-meta-* x-amz-metadata-directive x-amz-checksum-mode";
+const REPEATED: &str = "x-amz-meta-* x-amz-website-redirect-location x-amz-metadata-directive x-amz-checksum-mode";
 /// No object is archived, so none has such a status.
 const RESTORE_STATUS: &str = "x-amz-optional-object-attributes=RestoreStatus";
 const NO_ENTRIES: &str = "<IsTruncated>false</IsTruncated>";
@@ -60,7 +61,7 @@ const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configura
 pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
     .with_body(BodyKind::Data)
     .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM])
-    .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode"])
+    .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive"])
     .refuses(NOT_ON_WRITES);
 
 /// Of the rows for one method and target, the one without selectors comes last.
@@ -83,7 +84,7 @@ pub(super) const ROWS: &[OperationRow] = &[
     row("ListParts", ("GET", Object, "uploadId"), listings::parts)
         .keeps(&["max-parts part-number-marker"]).ignores(&["encoding-type"]),
     row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
-        .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]),
+        .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]).ignores(&["max-keys"]),
 
     of_object("GetObjectAcl", "GET", "acl", OwnerOnly),
     of_object("GetObjectTagging", "GET", "tagging", Empty("Tagging", "<TagSet></TagSet>")),
