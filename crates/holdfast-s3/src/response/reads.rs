@@ -61,7 +61,7 @@ impl ObjectDescription<'_> {
             (None, None) => (0..self.size, None),
         };
         let is_whole = range == (0..self.size);
-        if !range.is_empty() && (wanted.is_some() || !is_whole) {
+        if !range.is_empty() && (wanted.is_some() || options.part_number.is_some()) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             headers::set(
                 response.headers_mut(),
