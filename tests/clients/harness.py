@@ -40,6 +40,8 @@ os.environ.update(
     AWS_EC2_METADATA_DISABLED="true",
     AWS_CONFIG_FILE=str(WORK / "aws-config"),
     AWS_SHARED_CREDENTIALS_FILE=str(WORK / "no-credentials"),
+    # awscrt is installed for its checksums only. The clients must behave as they do without it.
+    BOTO_DISABLE_CRT="true",
     HOME=str(WORK),
 )
 # In us-east-1 these clients still presign with signature version 2 unless told otherwise.

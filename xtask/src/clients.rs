@@ -37,7 +37,16 @@ const SETTINGS: &[(&str, &[&str])] = &[
 ];
 /// Clients that run a second time over HTTPS, as `NAME-tls`: there they frame bodies and checksums
 /// in another way.
-const TLS_TOO: &[&str] = &["aws", "boto3", "grpc", "rclone", "rest"];
+const TLS_TOO: &[&str] = &[
+    "aws",
+    "boto3",
+    "grpc",
+    "rclone",
+    "rest",
+    "s3_checksums",
+    "s3_forms",
+    "s3_requests",
+];
 /// Those that `ci` leaves to `soak`: `aws` is made of the same library as `boto3`, and `rest` asks
 /// the same port as `grpc`.
 const TLS_SOAKED: &[&str] = &["aws-tls", "rest-tls"];

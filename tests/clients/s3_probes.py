@@ -1,0 +1,142 @@
+"""For each input that an S3 operation keeps, a request that shows its effect.
+
+An input is a header (`range`), a query parameter (`?prefix`) or an XML element (`/Delete/Quiet`).
+The objects and uploads that the probes name are those of `Scene` in test_s3_model.py.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import botocore.session
+from s3_wire import DIGESTS, checksum, checksum_header, etag
+
+Inputs = Mapping[str, str]
+MODEL = botocore.session.get_session().get_service_model("s3")
+BODY, PART = b"a new body", b"a part"
+PAST = "Sun, 06 Nov 1994 08:49:37 GMT"
+CONTENT_HEADERS = ["cache-control", *(f"content-{word}" for word in ("disposition", "encoding", "language", "type"))]
+
+# What an operation needs to succeed, beside the inputs that the model requires.
+BASE_INPUTS: dict[str, Inputs] = {
+    "DeleteObjects": {"/Delete/Object/Key": "key"},
+    "CompleteMultipartUpload": {
+        "/CompleteMultipartUpload/Part/PartNumber": "1",
+        "/CompleteMultipartUpload/Part/ETag": etag(PART),
+    },
+    "ListDirectoryBuckets": {"?max-directory-buckets": "1"},
+}
+# Values for the inputs whose type does not say what is valid. `Scene` fills in the braces.
+VALID_VALUES = {
+    "?uploadId": "{upload}",
+    "x-amz-copy-source": "model/source",
+    "x-amz-object-attributes": "StorageClass",
+    "content-md5": "{MD5}",
+    **{checksum_header(algorithm): f"{{{algorithm}}}" for algorithm in DIGESTS},
+}
+
+
+class Probe(NamedTuple):
+    """With `value`, the answer or the state afterwards matches `shows`. Without it, neither does."""
+
+    value: str
+    shows: str
+    given: Inputs = {}
+    # The value to compare with, where the probe's own value is the default.
+    instead_of: str | None = None
+    key: str = "key"
+    upload_algorithm: str = ""
+
+
+def without(text: str) -> str:
+    """The pattern of a success that does not hold a text."""
+    return rf"\A200(?!.*{text})"
+
+
+REPLACE = {"x-amz-metadata-directive": "REPLACE"}
+CRC32 = {"x-amz-checksum-algorithm": "CRC32"}
+PARTS = {"x-amz-object-attributes": "ObjectParts"}
+
+# By `input` or `Operation input`. The second wins. An enumeration needs a probe for each value.
+PROBES: dict[str, list[Probe]] = {
+    "content-length": [Probe("0", etag(b""))],
+    "content-md5": [Probe(checksum("MD5", b"other"), "BadDigest")],
+    "range": [Probe("bytes=1-2", "content-range: bytes 1-2/")],
+    "if-range": [Probe('"other"', r"\A200", {"range": "bytes=1-2"})],
+    "if-match": [Probe('"other"', r"\A412")],
+    "if-none-match": [Probe("*", r"\A304")],
+    "if-modified-since": [Probe("{key_modified}", r"\A304")],
+    "if-unmodified-since": [Probe(PAST, r"\A412")],
+    "x-amz-copy-source": [Probe("model/list/a%20b", "<ETag>[^<]*" + etag(b"listed")[1:-1] + r"[^\n]*</Copy")],
+    "x-amz-copy-source-range": [Probe("bytes=1-2", etag(b"ou")[1:-1])],
+    "x-amz-copy-source-if-match": [Probe('"other"', r"\A412")],
+    "x-amz-copy-source-if-none-match": [Probe(etag(b"source"), r"\A412")],
+    "x-amz-copy-source-if-modified-since": [Probe("{source_modified}", r"\A412")],
+    "x-amz-copy-source-if-unmodified-since": [Probe(PAST, r"\A412")],
+    "x-amz-metadata-directive": [
+        Probe("COPY", "x-amz-meta-of: source", instead_of="REPLACE"),
+        Probe("REPLACE", without("x-amz-meta-of")),
+    ],
+    "x-amz-checksum-mode": [Probe("ENABLED", "x-amz-checksum-crc32: ")],
+    "x-amz-checksum-algorithm": [Probe(name, f"{checksum_header(name)}: ") for name in DIGESTS],
+    "UploadPart x-amz-checksum-algorithm": [Probe(name, f"<Checksum{name}>") for name in DIGESTS],
+    "x-amz-sdk-checksum-algorithm": [
+        Probe(name, r"\A200", {checksum_header(name): f"{{{name}}}"}, "SHA1" if name == "MD5" else "MD5")
+        for name in DIGESTS
+    ],
+    "CreateMultipartUpload x-amz-checksum-type": [
+        Probe("COMPOSITE", r"x-amz-checksum-crc32: \S+-1", CRC32, "FULL_OBJECT"),
+        Probe("FULL_OBJECT", r"x-amz-checksum-crc32: \S+=\n", CRC32),
+    ],
+    "CompleteMultipartUpload x-amz-checksum-type": [
+        Probe("COMPOSITE", "BadDigest", upload_algorithm="CRC64NVME"),
+        Probe("FULL_OBJECT", "BadDigest", upload_algorithm="SHA1"),
+    ],
+    "x-amz-mp-object-size": [Probe("1", "InvalidRequest", instead_of=str(len(PART)))],
+    "x-amz-object-attributes": [
+        *(Probe(name, f"<{name}>") for name in ("ETag", "Checksum", "ObjectSize")),
+        Probe("ObjectParts", "<PartsCount>2", key="parts"),
+        Probe("StorageClass", "<StorageClass>", instead_of="ETag"),
+    ],
+    "x-amz-max-parts": [Probe("1", without("<PartNumber>2"), PARTS, key="parts")],
+    "x-amz-part-number-marker": [Probe("1", without("<PartNumber>1"), PARTS, key="parts")],
+    "?uploadId": [Probe("{other_upload}", r"\A404.*NoSuchUpload")],
+    "?partNumber": [Probe("7", "<PartNumber>7")],
+    "GetObject ?partNumber": [Probe("2", "content-range: bytes 5242880-", key="parts")],
+    "HeadObject ?partNumber": [Probe("2", "content-range: bytes 5242880-", key="parts")],
+    "?max-parts": [Probe("1", without("<PartNumber>2"))],
+    "?part-number-marker": [Probe("1", without("<PartNumber>1"))],
+    "?delimiter": [Probe("/", "<CommonPrefixes><Prefix>list/")],
+    "?encoding-type": [Probe("url", r"a(%20|\+)b</Key>")],
+    "?fetch-owner": [Probe("true", "<Owner>"), Probe("false", without("<Owner>"), instead_of="true")],
+    "?continuation-token": [Probe("{key_token}", without("<Key>key<"))],
+    "?upload-id-marker": [Probe("{other_upload}", "<Key>list/a b<", {"?key-marker": "list/a b"})],
+    **{f"?{name}": [Probe("list", without("<Key>key<"))] for name in ("prefix", "marker", "key-marker", "start-after")},
+    **{f"?max-{name}": [Probe("1", without("<Key>list/"))] for name in ("keys", "uploads")},
+    "?max-buckets": [Probe("1", without("<Name>model-empty"))],
+    "?bucket-region": [Probe("eu-west-1", without("<Name>model<"), instead_of="us-east-1")],
+    "ListBuckets ?prefix": [Probe("model-", without("<Name>model<"))],
+    "ListBuckets ?continuation-token": [Probe("{bucket_token}", without("<Name>model<"))],
+    "?versionId": [Probe("other", r"\A(40[04]|501)(?!.*InvalidRequest)", instead_of="null")],
+    "/CreateBucketConfiguration/LocationConstraint": [
+        Probe(region, r"\A400.*LocationConstraint", instead_of="us-east-1")
+        for region in MODEL.shape_for("BucketLocationConstraint").enum
+    ],
+    "/Delete/Object/VersionId": [Probe("other", "<Error>.*<Contents><Key>key<", instead_of="null")],
+    "/Delete/Object/Key": [Probe("absent", "<Contents><Key>key<")],
+    "/Delete/Quiet": [Probe("true", without("<Deleted>")), Probe("false", "<Deleted>", instead_of="true")],
+    "/CompleteMultipartUpload/Part/ETag": [Probe(etag(b""), "InvalidPart")],
+    "/CompleteMultipartUpload/Part/PartNumber": [Probe("7", "InvalidPart")],
+}
+for _name in [*CONTENT_HEADERS, "expires", "x-amz-meta-probe", "x-amz-website-redirect-location"]:
+    _value = PAST if _name == "expires" else "/probe"
+    PROBES[_name] = PROBES[f"?response-{_name}"] = [Probe(_value, f"\n{_name}: {_value}\n")]
+    PROBES[f"CopyObject {_name}"] = [Probe(_value, f"\n{_name}: {_value}\n", REPLACE)]
+for _name in ("CreateBucket", "DeleteObjects"):
+    PROBES[f"{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
+for _name in DIGESTS:
+    _wrong = Probe(checksum(_name, b"other"), "BadDigest")
+    PROBES[checksum_header(_name)] = [_wrong]
+    PROBES[f"CompleteMultipartUpload {checksum_header(_name)}"] = [_wrong._replace(upload_algorithm=_name)]
+    PROBES[f"/CompleteMultipartUpload/Part/Checksum{_name}"] = [
+        Probe(_wrong.value, "InvalidPart", upload_algorithm=_name)
+    ]
