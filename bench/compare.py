@@ -1,0 +1,103 @@
+"""Measures the CPU of several programs in turn: builds of Holdfast, and MinIO.
+
+Each turn starts fresh servers on loopback, runs `holdfast-bench` against them, and removes
+their data. The result is the median of the rounds. bench/README.md says what each setup stores.
+"""
+
+import argparse
+import json
+import os
+import secrets
+import statistics
+import subprocess
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+SMALL, LARGE = "cpu_ms_per_operation", "cpu_s_per_gib"
+FIGURES = {"put-4k": SMALL, "get-4k": SMALL, "put-64m": LARGE, "get-64m": LARGE}
+
+
+@contextmanager
+def holdfast(program: str, data: Path, ports: list[int]) -> Iterator[list[str]]:
+    """Runs a cluster, and yields the generator's arguments for it."""
+    where = ["--data", str(data / "cluster")]
+    shape = ["--nodes", str(len(ports)), "--port-base", str(ports[0]), "--env-file", str(data / "env")]
+    subprocess.run([program, "dev", "--detach", *where, *shape], check=True, capture_output=True)
+    try:
+        env = dict(line.removeprefix("export ").split("=", 1) for line in (data / "env").read_text().splitlines())
+        keys = ["--access-key", env["AWS_ACCESS_KEY_ID"], "--secret-key", env["AWS_SECRET_ACCESS_KEY"]]
+        yield [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), "--pids", env["HOLDFAST_PIDS"], *keys]
+    finally:
+        subprocess.run([program, "dev", "stop", *where], check=True, capture_output=True)
+
+
+@contextmanager
+def minio(program: str, data: Path, ports: list[int]) -> Iterator[list[str]]:
+    """The same for MinIO: one process with a drive for each node of Holdfast.
+
+    In a container, MinIO refuses to form a cluster of several processes on loopback.
+    """
+    secret = secrets.token_hex(16)
+    # MINIO_CI_CD is MinIO's setting for tests, whose drives are directories of one disk.
+    env = {"MINIO_ROOT_USER": "bench", "MINIO_ROOT_PASSWORD": secret, "MINIO_CI_CD": "1", "HOME": str(data)}
+    env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+    command = [program, "server", "--quiet", "--address", f"127.0.0.1:{ports[0]}", *(f"{data}/{port}" for port in ports)]
+    with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL) as server:
+        try:
+            deadline = time.monotonic() + 60
+            while not is_healthy(ports[0]):
+                assert server.poll() is None and time.monotonic() < deadline, "MinIO did not start"
+                time.sleep(0.2)
+            yield [f"--endpoint=http://127.0.0.1:{ports[0]}", f"--pids={server.pid}", "--access-key=bench", f"--secret-key={secret}"]
+        finally:
+            server.kill()
+
+
+def is_healthy(port: int) -> bool:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with direct.open(f"http://127.0.0.1:{port}/minio/health/cluster", timeout=5):
+            return True
+    except OSError:
+        return False
+
+
+def measure(program: str, options: argparse.Namespace) -> dict[str, float]:
+    ports = [options.port_base + 10 * node for node in range(options.nodes)]
+    start = minio if program == options.minio else holdfast
+    with tempfile.TemporaryDirectory(prefix="holdfast-compare-") as data, start(program, Path(data), ports) as access:
+        report = Path(data) / "report.json"
+        command = [options.bench, *access, "--keys=1000", "--idle-after=0", "--large-mib-max=1024", f"--seconds={options.seconds}"]
+        command += [f"--step={step}" for step in ["load", *FIGURES]]
+        subprocess.run([*command, "--json", str(report)], check=True, stdout=subprocess.DEVNULL)
+        steps = {step["name"]: step["server"] for step in json.loads(report.read_text())["steps"]}
+    # The next program shall not pay for the removal of these files.
+    os.sync()
+    return {step: steps[step][figure] for step, figure in FIGURES.items()}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("holdfast", nargs="*", help="builds of Holdfast")
+    parser.add_argument("--minio", help="path of MinIO's server")
+    parser.add_argument("--bench", default="target/release/holdfast-bench")
+    for name, default in {"nodes": 3, "rounds": 3, "seconds": 4, "port-base": 23400}.items():
+        parser.add_argument(f"--{name}", type=int, default=default)
+    options = parser.parse_args()
+    results: dict[str, list[dict[str, float]]] = {program: [] for program in [*options.holdfast, options.minio] if program}
+    for _ in range(options.rounds):
+        for program, rounds in results.items():
+            rounds.append(measure(program, options))
+    print(f"| nodes or drives: {options.nodes} | put 4 KiB, ms | get 4 KiB, ms | put 64 MiB, s/GiB | get 64 MiB, s/GiB |\n| --- |{' ---: |' * 4}")
+    for program, rounds in results.items():
+        columns = [[figures[step] for figures in rounds] for step in FIGURES]
+        cells = [f"{statistics.median(column):.3f} ({min(column):.3f} to {max(column):.3f})" for column in columns]
+        print(f"| {Path(program).name} | {' | '.join(cells)} |")
+
+
+if __name__ == "__main__":
+    main()
