@@ -6,8 +6,6 @@ pub const BODY_BYTES_MAX: u64 = 5 << 30;
 pub const PART_BYTES_MIN: u64 = 5 << 20;
 /// Highest part number.
 pub const PART_NUMBER_MAX: u16 = 10_000;
-/// Largest object: 48.8 TiB. Parts that were accepted one by one never exceed it.
-pub const OBJECT_BYTES_MAX: u64 = BODY_BYTES_MAX * PART_NUMBER_MAX as u64;
 /// Longest key.
 pub const KEY_BYTES_MAX: usize = 1024;
 /// Most entries in one page of a listing, and most keys in one DeleteObjects request.

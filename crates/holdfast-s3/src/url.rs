@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
+use crate::checksum::from_hex;
 use crate::error::ErrorCode::InvalidURI;
 use crate::error::S3Result;
 
@@ -35,6 +36,13 @@ pub(crate) fn encode_key(key: &str) -> Cow<'_, str> {
     } else {
         encode_path(key)
     }
+}
+
+/// Whether two hex digits follow each `%`.
+pub(crate) fn has_valid_escapes(text: &str) -> bool {
+    text.split('%')
+        .skip(1)
+        .all(|rest| rest.get(..2).and_then(from_hex::<1>).is_some())
 }
 
 pub(crate) fn decode(text: &str) -> S3Result<Cow<'_, str>> {

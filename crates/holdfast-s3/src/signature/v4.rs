@@ -229,7 +229,8 @@ impl SignedHead {
         Ok(Self {
             scope,
             canonical_request: with_path(&path),
-            as_sent: (path != head.uri.path()).then(|| with_path(head.uri.path())),
+            as_sent: (path != head.uri.path() && url::has_valid_escapes(head.uri.path()))
+                .then(|| with_path(head.uri.path())),
             headers,
             payload: payload.to_owned(),
         })
