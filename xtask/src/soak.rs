@@ -42,6 +42,12 @@ const SOAK: Sequence = Sequence {
             run: property,
         },
         Step {
+            name: "fuzz",
+            proves: "each parser of S3 stands ten minutes of changed requests",
+            is_beside: false,
+            run: fuzz,
+        },
+        Step {
             name: "sim",
             proves: "10,000 seeded clusters that nobody has simulated yet keep every promise",
             is_beside: false,
@@ -62,6 +68,16 @@ fn property() -> Outcome {
             .args(["test", "--locked", "--quiet", "--profile", CHECKED])
             .args(["-p", "holdfast-core", "--test", "it"])
             .env("PROPTEST_CASES", "25600"),
+    )
+}
+
+fn fuzz() -> Outcome {
+    process::run(
+        cargo()
+            .args(["test", "--locked", "--profile", CHECKED])
+            .args(["-p", "holdfast-s3", "--test", "it", "fuzz", "--", "--nocapture"])
+            .env("FUZZ_SECONDS", "600")
+            .env("FUZZ_SEED", unused_seed().to_string()),
     )
 }
 
