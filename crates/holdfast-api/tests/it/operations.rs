@@ -9,7 +9,8 @@ use holdfast_api::ingest::IncomingBody;
 use holdfast_api::operations::{Backend, OperationError as E};
 use holdfast_api::server::MemoryNode;
 use holdfast_core::bucket::Bucket;
-use holdfast_core::ids::UploadId;
+use holdfast_core::ids::{ObjectKey, PartId, UploadId};
+use holdfast_core::request::{Upload, UploadPart, UploadStep, WantedBodies};
 use holdfast_s3::checksum::Algorithm::{Crc32, Sha1};
 use holdfast_s3::checksum::{ChecksumType::Composite, UploadChecksum};
 use holdfast_s3::multipart::{CompletedPart, UploadCompletion, UploadName};
@@ -136,4 +137,42 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
     };
     let copy = other.copy(&source, changes, options()).await;
     assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
+}
+
+/// Only the rows of the parts are written, because a completion reads none of their bytes.
+#[tokio::test]
+async fn an_object_may_be_larger_than_5_tib() {
+    let (backend, bucket) = start().await;
+    let object = backend.object(&bucket, "k");
+    let upload = object.create_upload("me".into(), Vec::new(), None).await.unwrap();
+    let first = object.put_part(upload, 1, body("abc")).await.unwrap();
+    let (id, settings, mut completion) = (UploadId(upload.id), bucket.settings, UploadCompletion::default());
+    for number in 2..1102 {
+        let part = UploadPart {
+            number,
+            part: PartId(number.into()),
+            size: 5 << 30,
+            ..first.clone()
+        };
+        let key = ObjectKey {
+            bucket: settings.id,
+            key: "k".into(),
+        };
+        let step = UploadStep::PutPart { id, part };
+        backend
+            .client
+            .change_upload(Upload { settings, key, step })
+            .await
+            .unwrap();
+        completion.parts.push(CompletedPart {
+            number,
+            etag: first.etag.clone(),
+            checksums: Vec::new(),
+        });
+    }
+    object.complete_upload(id, &completion).await.unwrap();
+    assert_eq!(
+        object.get(WantedBodies::None).await.unwrap().version.content.size,
+        5500 << 30
+    );
 }

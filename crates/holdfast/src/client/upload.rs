@@ -312,7 +312,7 @@ fn read_failed(error: &std::io::Error) -> Failure {
 
 fn too_many_parts() -> Failure {
     Failure::new(
-        "the source is longer than 5 TiB, which is the limit for an object",
+        "the source needs more than the 10,000 parts that an object may have",
         "split it",
     )
 }
