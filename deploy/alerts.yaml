@@ -1,11 +1,11 @@
 # Alerts for Prometheus (`rule_files`). docs/alarms.md says what to do about each. Every node
-# reports its own view, so several nodes may raise one alert. Watch your TLS certificate from
-# outside: no node warns before it expires.
+# reports its own view, so several nodes may raise one alert. `holdfast_health_finding` is the
+# judgement that `holdfast cluster status` and the console show.
 groups:
   - name: holdfast
     rules:
       - alert: HoldfastMemberDown
-        expr: max by (state) (holdfast_members{state=~"down|stopped"}) > 0
+        expr: max by (state) (holdfast_members{state=~"down|stopped|unheard"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -32,14 +32,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} has {{ $value | humanizePercentage }} of its disk left"
-          do: "enlarge its file system, or delete: that space comes back after an hour or so, while every member is up"
+          do: "enlarge its file system, or delete objects: their space is freed after about 70 minutes, if all nodes are up"
       - alert: HoldfastClockOff
-        expr: abs(holdfast_clock_off_seconds) > 0
+        expr: max by (job) (holdfast_health_finding{kind="clock_off"}) == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "the clock of {{ $labels.instance }} differs by {{ $value }} s from most others'"
-          do: "`timedatectl set-ntp true` there, and no restart"
+          summary: "the clock of a node differs by more than 10 s from the others"
+          do: "`holdfast cluster status` names the node; run `timedatectl set-ntp true` there"
       - alert: HoldfastAbstains
         expr: holdfast_soundness{state="unvouched"} == 1
         for: 5m
@@ -59,10 +59,54 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the space of what was deleted waits for {{ $labels.member }}"
-          do: "`holdfast cluster status` says why"
+          do: "`holdfast cluster status` says why; start that member, or set its clock"
       - alert: HoldfastUnsafe
         expr: holdfast_unsafe_no_sync == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} acknowledges writes that are not on its disk"
           do: "take --unsafe-no-sync away and restart it"
+      - alert: HoldfastTooFewCopies
+        expr: max by (job) (holdfast_health_finding{kind="unavailable"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "too few nodes are up or have disk space, so reads or writes fail"
+          do: "`holdfast cluster status` names the nodes; start the nodes that are down, check the network to them, and free space on full disks"
+      - alert: HoldfastCopiesMissing
+        expr: |
+          max by (job) (holdfast_health_finding{kind="copies_missing"}) == 1
+            and max by (job) (holdfast_health_finding{kind=~"node_down|disk_full|refilling"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "objects have had fewer copies than their bucket asks for, for 15 minutes, and not by maintenance"
+          do: "`holdfast cluster status` names the nodes; stop no other node until all nodes are up and have disk space"
+      - alert: HoldfastDiskFull
+        expr: max by (job) (holdfast_health_finding{kind="disk_full"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a node refuses new data, because its disk is full"
+          do: "`holdfast cluster status` names the nodes; enlarge the disk, or delete objects: their space is freed after about 70 minutes, if all nodes are up"
+      - alert: HoldfastCertificateExpiring
+        expr: max by (job) (holdfast_health_finding{kind="certificate_expiring"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "a TLS certificate expires soon"
+          do: "`holdfast cluster status` names the nodes; renew the certificate, and send the process SIGHUP"
+      - alert: HoldfastCertificateExpired
+        expr: max by (job) (holdfast_health_finding{kind="certificate_expired"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a TLS certificate has expired"
+          do: "`holdfast cluster status` names the nodes; renew the certificate, and send the process SIGHUP"
+      - alert: HoldfastVersionsDiffer
+        expr: max by (job) (holdfast_health_finding{kind="versions_differ"}) == 1
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "nodes have run different versions for a day"
+          do: "finish the upgrade, one node at a time; `holdfast cluster members` has the versions"

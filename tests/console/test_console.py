@@ -569,7 +569,8 @@ def a_node_dies(opened):
             sentence(page, "All 5 nodes up")
         nodes.kill(VICTIM)
         with check("a killed node is told by name, with the writes that wait for it and on whom; its arc is hollow"):
-            told = sentence(page, r"node-2 (was lost just now|is down for \d+ s)\. Nothing is lost: [\d,]+ writes wait for it on node-")
+            told = sentence(page, r"node-2 (was lost just now|is down for \d+ s)\. Some objects have 2 copies instead of 3 "
+                                  r"until it is back\. [\d,]+ writes wait for node-2 on node-")
             print(f"     “{told}”")
             page.locator(".ring .node.down").wait_for()
             page.locator(".ring .bead").nth(2).wait_for()

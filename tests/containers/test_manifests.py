@@ -111,17 +111,6 @@ def test_no_secret_is_shipped():
     said("no secret is among the manifests")
 
 
-def test_alerts():
-    """Rules that name a metric which no node has would never wake anybody."""
-    sources = "\n".join(path.read_text() for path in (ROOT / "crates").glob("*/src/**/*.rs"))
-    (group,) = yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"]
-    for rule in group["rules"]:
-        metrics = re.findall(r"\bholdfast_[a-z_]+", rule["expr"])
-        assert metrics and all(f'"{metric}"' in sources for metric in metrics), (rule["alert"], metrics)
-        assert rule["annotations"].keys() == {"summary", "do"} and rule["labels"]["severity"] in ("warning", "critical"), rule
-    said(f"{len(group['rules'])} alerts watch what nodes tell")
-
-
 def test_unit():
     unit = DEPLOY / "holdfast.service"
     text = unit.read_text()

@@ -74,6 +74,7 @@ const TOOLS: &[Tool] = &[
 pub fn run() -> Outcome {
     components()?;
     packages()?;
+    promtool()?;
     python_environment(&environment_dir(), "tests/clients/requirements.txt")
 }
 
@@ -116,6 +117,26 @@ pub fn install_packages(missing: &[&str]) -> Outcome {
     if missing.is_empty() {
         return Ok(());
     }
+    install(missing)
+}
+
+/// Unpacks Debian's `promtool` below `target/`. Debian 12 has it only in the package `prometheus`,
+/// and installing that would start a server.
+fn promtool() -> Outcome {
+    let directory = process::target_dir().join("clients/promtool");
+    if answers("promtool", &["--version"]) || answers(directory.join("usr/bin/promtool"), &["--version"]) {
+        return Ok(());
+    }
+    let script = "mkdir -p \"$0\" && cd \"$0\" && { apt-get download -qq promtool 2>/dev/null || \
+                  apt-get download -qq prometheus; } && dpkg -x ./*.deb . && rm ./*.deb";
+    let unpack = || process::run(command("sh").args(["-c", script]).arg(&directory));
+    // Installing nothing updates the lists of packages.
+    unpack()
+        .or_else(|_| install(&[]).and_then(|()| unpack()))
+        .map_err(|failure| StepFailure::new(failure.to_string(), "install by hand: promtool, a part of Prometheus"))
+}
+
+fn install(missing: &[&str]) -> Outcome {
     let by_hand = format!("install by hand: {}", missing.join(" "));
     if !answers("apt-get", &["--version"]) {
         return Err(StepFailure::new(

@@ -5,6 +5,7 @@
 //! - [`serve`]: sockets, TLS, limits, the access log
 //! - [`s3`], [`rest`], [`grpc`]: the protocols
 //! - `console`: the web console; `watch`: what it shows of the whole cluster
+//! - `health`: judges the cluster, for people, scripts and alerts
 //! - [`ingest`]: receives the body of a write
 //! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
@@ -15,6 +16,7 @@ mod console;
 mod create_bucket_request;
 mod dots;
 pub mod grpc;
+mod health;
 pub mod ingest;
 mod object_validation;
 pub mod operations;

@@ -23,6 +23,7 @@ use crate::chunks::{entry_range, header_of, recover};
 use crate::completions::Completions;
 use crate::data_dir::DataDir;
 use crate::disk::Disk;
+use crate::gauge::DiskGauge;
 use crate::journal::Journal;
 use crate::loss::LossMarker;
 use crate::open_error::OpenError;
@@ -142,6 +143,14 @@ impl Engine {
         on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
     ) {
         self.shared.reader.push(range, Box::new(on_read));
+    }
+
+    #[must_use]
+    pub fn gauge(&self) -> DiskGauge {
+        DiskGauge {
+            rows: Arc::clone(&self.shared.rows),
+            space: Arc::clone(&self.shared.space),
+        }
     }
 
     /// Counters since the store was opened.

@@ -289,6 +289,12 @@ impl RowStore {
         (bodies.iter().sum::<u64>() as f64 * f64::from(keyspaces::RENEWED_AT_ONCE)) as u64
     }
 
+    /// The size of all rows, on disk and in the memtables.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        let bytes = |keyspace: &Keyspace| keyspace.disk_space() + keyspace.tree.active_memtable().size();
+        self.keyspaces.iter().map(bytes).sum()
+    }
+
     /// Empties the block cache. That takes some milliseconds, and a node becomes idle after every
     /// comparison, of which most read nothing. So this does nothing unless something was read.
     pub(crate) fn empty_cache(&self) {

@@ -25,12 +25,26 @@ pub struct DiskBytes {
     pub total: u64,
 }
 
+impl DiskBytes {
+    #[must_use]
+    pub const fn free(self) -> u64 {
+        self.total.saturating_sub(self.used)
+    }
+
+    /// Whether a store on this disk refuses new data. It may do so earlier, to leave room for merges.
+    #[must_use]
+    pub fn has_only_reserve(self) -> bool {
+        self.free() < default_reserve_bytes(self.total)
+    }
+}
+
 /// Bytes that one merge of tables may need before it frees any.
 type MergeBytesMax = Box<dyn Fn() -> u64 + Send + Sync>;
 
 /// The free space of a disk. Threads share it without waiting.
 pub(crate) struct FreeSpace {
-    path: PathBuf,
+    /// The directory of the segments.
+    pub(crate) path: PathBuf,
     reserve_bytes: Option<u64>,
     merge_bytes_max: MergeBytesMax,
     started: Instant,

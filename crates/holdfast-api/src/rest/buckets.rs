@@ -18,6 +18,7 @@ use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults
 use super::query::Query;
 use crate::authentication::Caller;
 use crate::create_bucket_request;
+use crate::health::all_nodes_needed;
 use crate::problem::{ApiResult, Problem};
 
 /// Largest JSON document accepted.
@@ -59,7 +60,7 @@ pub(super) struct NewSettings {
     )]
     #[param(min_length = 3, max_length = 63, pattern = "^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$")]
     name: Option<String>,
-    /// Replicas of each object. Default: 3
+    /// Replicas of each object. A node stores at most one of them. Default: 3
     #[schema(minimum = 1, maximum = 255, example = 3)]
     #[param(minimum = 1, maximum = 255)]
     n: Option<u8>,
@@ -147,6 +148,8 @@ pub(super) struct BucketMade {
     bucket: BucketJson,
     /// False if the bucket existed before
     created_now: bool,
+    /// Set if the bucket stops working as soon as one node is down
+    warning: Option<String>,
     /// The node that created or found it
     node: Node,
 }
@@ -287,10 +290,12 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
     };
     create_bucket_request::validate(&name, &new)?;
     let created = app.backend.client.create_bucket(&name, new).await?;
+    let size = app.backend.client.cluster_size().await.ok();
     let response = SortedJson(BucketMade {
         status: Success::Success,
         bucket: bucket_json(&created.bucket),
         created_now: created.created,
+        warning: size.and_then(|size| all_nodes_needed(created.bucket.settings, size.members)),
         node: NodeNames::of(&app.backend).node(created.coordinator),
     });
     let status = if created.created {

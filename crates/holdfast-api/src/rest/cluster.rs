@@ -6,6 +6,7 @@ use axum::extract::{Path, State};
 use holdfast_core::garbage::GcBlocker;
 use holdfast_core::member::facts::{NodeFacts, Trust};
 use holdfast_core::member::state::MemberState;
+use holdfast_store::DiskBytes;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,11 +17,11 @@ use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
 use super::problem_responses::NoSuchMember;
 use super::{App, RestState};
 use crate::authentication::Caller;
+use crate::health::{FindingKind, HealthLevel, HealthSummary, HealthVerdict, MemberHealth, RefillProgress};
 use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::server::{ClusterView, MemberStatus};
 use crate::watch::NodeStats;
-use crate::watch::health_summary::{HealthLevel, HealthSummary};
 
 /// The cluster as seen by the node asked
 #[derive(Serialize, ToSchema)]
@@ -35,6 +36,9 @@ pub(super) struct Cluster {
     /// Severity of that sentence
     #[schema(schema_with = levels)]
     level: &'static str,
+    verdict: HealthVerdict,
+    /// The parts of the sentence, the most severe first
+    findings: Vec<FindingJson>,
     /// The node that answers
     node: Node,
     /// Id of the cluster
@@ -53,6 +57,18 @@ pub(super) struct Cluster {
     clock_off_ms: Option<i64>,
     checked: Checked,
     forgetting: Forgetting,
+}
+
+/// Something that an operator should know
+#[derive(Serialize, ToSchema)]
+#[schema(as = Finding)]
+struct FindingJson {
+    #[schema(schema_with = finding_kinds)]
+    kind: &'static str,
+    #[schema(schema_with = levels)]
+    level: &'static str,
+    message: String,
+    what_to_do: &'static str,
 }
 
 /// A member as seen by the node asked
@@ -88,6 +104,12 @@ struct Member {
     hints_owed: u64,
     /// What the member last reported about itself. Null before its first report
     facts: Option<Facts>,
+    /// The version of Holdfast that it runs. Null if it has not reported that
+    version: Option<String>,
+    /// Whether it refuses new data for lack of disk space
+    disk_full: bool,
+    /// Null unless it copies its data back after it lost its disk
+    refill: Option<RefillProgress>,
     /// Whether this is the node asked
     #[serde(rename = "self")]
     is_self: bool,
@@ -198,20 +220,28 @@ struct Forgetting {
     responses((status = 200, description = "The cluster as seen by the node asked", body = Cluster))
 )]
 pub(super) async fn view(State(app): App) -> SortedJson<Cluster> {
-    let view = app.backend.server.view();
-    let sentence = app.watch.state().sentence(&view);
-    SortedJson(cluster_json(&app.backend, &view, &sentence))
+    let (view, health) = app.watch.state().current_health().await;
+    SortedJson(cluster_json(&app.backend, &view, &health))
 }
 
-fn cluster_json(backend: &Backend, view: &ClusterView, sentence: &HealthSummary) -> Cluster {
+fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> Cluster {
     let names = NodeNames::of(backend);
     let down = view.members.iter().filter(|member| !member.up);
     let down: Vec<_> = down.map(|member| member.id).collect();
+    let findings = health.findings.iter().map(|finding| FindingJson {
+        kind: finding.kind.name(),
+        level: finding.kind.level().name(),
+        message: finding.text.clone(),
+        what_to_do: finding.kind.advice(),
+    });
+    let unknown = MemberHealth::default();
     Cluster {
         status: Success::Success,
         role: backend.server.node().map_or("gateway", |_| "node"),
-        sentence: sentence.text.clone(),
-        level: sentence.level.name(),
+        sentence: health.sentence.clone(),
+        level: health.level().name(),
+        verdict: health.verdict(),
+        findings: findings.collect(),
         node: names.node(view.node),
         cluster: view.cluster.clone(),
         epoch: view.epoch,
@@ -219,7 +249,7 @@ fn cluster_json(backend: &Backend, view: &ClusterView, sentence: &HealthSummary)
         members: view
             .members
             .iter()
-            .map(|member| member_json(member, view, &names))
+            .map(|member| member_json(member, health.members.get(&member.id).unwrap_or(&unknown), view, &names))
             .collect(),
         down: names.nodes(&down),
         unsafe_no_sync: view.unsafe_no_sync,
@@ -238,14 +268,14 @@ fn cluster_json(backend: &Backend, view: &ClusterView, sentence: &HealthSummary)
 pub(crate) fn view_json(
     backend: &Backend,
     view: &ClusterView,
-    sentence: &HealthSummary,
+    health: &HealthSummary,
     stats: BTreeMap<String, Value>,
 ) -> Value {
-    let cluster = cluster_json(backend, view, sentence);
+    let cluster = cluster_json(backend, view, health);
     serde_json::to_value(View { cluster, stats }).unwrap_or_default()
 }
 
-fn member_json(member: &MemberStatus, view: &ClusterView, names: &NodeNames) -> Member {
+fn member_json(member: &MemberStatus, health: &MemberHealth, view: &ClusterView, names: &NodeNames) -> Member {
     let is_self = member.id == view.node;
     let registered_with = view.registered_with.as_ref().filter(|_| is_self);
     Member {
@@ -262,7 +292,10 @@ fn member_json(member: &MemberStatus, view: &ClusterView, names: &NodeNames) -> 
         maintenance: member.maintenance,
         clock_ahead_ms: member.clock_ahead_ms,
         hints_owed: member.hints_owed,
-        facts: member.facts.as_ref().map(facts),
+        facts: member.facts.as_ref().map(|gossiped| facts(gossiped, health.disk)),
+        version: health.version.clone(),
+        disk_full: health.is_full,
+        refill: health.refill,
         is_self,
         registered_with: registered_with.map(|(founder, address)| RegisteredWith {
             node: names.node(*founder),
@@ -292,7 +325,7 @@ const fn checked(view: &ClusterView) -> Checked {
 }
 
 /// Name of the reason why space cannot be freed.
-pub(super) const fn why_name(why: GcBlocker) -> &'static str {
+pub(crate) const fn why_name(why: GcBlocker) -> &'static str {
     match why {
         GcBlocker::Away => "away",
         GcBlocker::Restarted => "restarted",
@@ -333,8 +366,11 @@ fn roles() -> Object {
 }
 
 fn levels() -> Object {
-    use HealthLevel::{Alarm, Good, Warning};
-    one_of([Good, Warning, Alarm].map(HealthLevel::name))
+    one_of(HealthLevel::ALL.map(HealthLevel::name))
+}
+
+fn finding_kinds() -> Object {
+    one_of(FindingKind::ALL.map(FindingKind::name))
 }
 
 fn soundnesses() -> Object {
@@ -342,14 +378,14 @@ fn soundnesses() -> Object {
     one_of([Sound, Unconfirmed, Filling].map(soundness_name))
 }
 
-fn facts(facts: &NodeFacts) -> Facts {
+fn facts(facts: &NodeFacts, disk: Option<DiskBytes>) -> Facts {
     Facts {
         actor: facts.actor.to_string(),
         boot: facts.boot,
         epoch: facts.epoch,
         format_level: facts.format_level,
-        disk_used_bytes: facts.disk_used_bytes,
-        disk_total_bytes: facts.disk_total_bytes,
+        disk_used_bytes: disk.map_or(0, |disk| disk.used),
+        disk_total_bytes: disk.map_or(0, |disk| disk.total),
         hinted_partitions: match &facts.hinted {
             holdfast_core::member::facts::Hinted::Only(partitions) => {
                 HintedPartitions::Only(partitions.iter().map(|partition| partition.0).collect())

@@ -21,6 +21,7 @@ mod layout;
 mod list;
 mod locate;
 mod meta;
+mod metrics;
 mod object;
 mod object_json;
 mod openapi;
@@ -54,12 +55,11 @@ use crate::console::{self, sign_in};
 use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
-use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
-
+use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody, TlsReloader};
 use crate::watch::ClusterWatch;
 pub(crate) use authentication::RestAuthenticator;
 pub(crate) use buckets::document;
-pub(crate) use cluster::view_json;
+pub(crate) use cluster::{view_json, why_name};
 pub(crate) use events::EventFormatter;
 pub(crate) use json::{SortedJson, one_of, time as format_time};
 use verified::VerifiedBody;
@@ -98,14 +98,14 @@ pub(crate) struct RestState {
 impl RestApp {
     /// Creates the service. Call it within a tokio runtime.
     #[must_use]
-    pub fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+    pub fn new(config: &ApiConfig, backend: Arc<Backend>, tls: Option<TlsReloader>) -> Self {
         let authenticator = Arc::new(RestAuthenticator::new(config, Arc::clone(&backend)));
         let shared = Arc::new(RestState {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
             authenticator: Arc::clone(&authenticator),
-            watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions)),
+            watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
         });
         Self {
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
@@ -191,6 +191,12 @@ impl RestApp {
         }
         if head.uri.path().starts_with("/console") {
             log_entry.note().identify("console", None);
+        }
+        // Credentials are optional here. Wrong ones may be meant for a proxy, so they are no error.
+        if head.uri.path() == "/metrics"
+            && let Ok((caller, _)) = self.authenticator.verify(&head).await
+        {
+            head.extensions.insert(caller);
         }
         if !head.uri.path().starts_with("/v1/") || head.uri.path() == openapi::PATH {
             head.extensions.insert(connection.stopping.clone());
@@ -294,7 +300,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::enable))
         .routes(routes!(health::live))
         .routes(routes!(health::ready))
-        .routes(routes!(health::metrics))
+        .routes(routes!(metrics::read))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

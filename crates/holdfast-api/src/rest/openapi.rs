@@ -175,7 +175,7 @@ mod tests {
             authenticator: Arc::new(RestAuthenticator::new(&Default::default(), Arc::clone(&backend))),
             root_key_id: None,
             region: "here-1".to_owned(),
-            watch: ClusterWatch::begin(backend, sessions),
+            watch: ClusterWatch::begin(backend, sessions, None),
         }))
     }
 

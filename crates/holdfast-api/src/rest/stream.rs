@@ -40,6 +40,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 )]
 pub(super) async fn follow(State(app): App, Extension(caller): Extension<Caller>, request: Parts) -> Response {
     let state = app.watch.state();
+    // The first view must not rest on old reports.
+    state.refresh_reports(&app.backend.server.view()).await;
     let (past, frames) = state.listen();
     let now = format!("event: view\ndata: {}\n\n", state.view());
     let begin = past.into_iter().map(|frame| frame.to_string()).chain([now]);

@@ -8,6 +8,7 @@
 //! connection, which is slower. REST accepts both versions, and gRPC shares its port.
 
 mod access_log;
+mod certificate;
 mod client_io;
 mod config;
 mod connection;
@@ -25,6 +26,7 @@ use tokio::task::JoinSet;
 
 pub use access_log::RequestInfo;
 pub(crate) use access_log::{AccessLogEntry, MeteredBody};
+pub(crate) use certificate::CertificateValidity;
 pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection::ConnectionInfo;
 pub use listen::BindError;
@@ -91,7 +93,7 @@ impl Frontends {
         let rest = FrontendPort {
             listener: Listener::bind("REST", &config.rest_addresses).await?,
             protocol: Protocol::Rest(
-                Arc::new(RestApp::new(&config, Arc::clone(&backend))),
+                Arc::new(RestApp::new(&config, Arc::clone(&backend), tls.clone())),
                 Arc::new(GrpcApp::new(&config, backend)),
             ),
             tls: acceptor(Alpn::Http2)?,

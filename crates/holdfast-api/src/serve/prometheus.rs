@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use metrics::{Counter, Histogram, counter, histogram};
+use metrics::{Counter, Histogram, counter, describe_counter, describe_histogram, histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 /// Requests between two upkeeps. Their samples take some tens of KiB.
@@ -50,6 +50,12 @@ fn exporter() -> Option<&'static PrometheusHandle> {
 /// Installs the recorder, so that metrics before the first request are counted.
 pub(super) fn install() {
     exporter();
+    describe_counter!("holdfast_requests_total", "Requests of clients.");
+    describe_histogram!("holdfast_request_seconds", "Time until a response was sent completely.");
+    describe_counter!(
+        "holdfast_connections_turned_away_total",
+        "Connections refused because there were too many."
+    );
 }
 
 /// The page for Prometheus.

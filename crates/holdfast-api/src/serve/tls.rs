@@ -13,7 +13,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 
-use super::TlsFiles;
+use super::{CertificateValidity, TlsFiles};
 
 /// Why a certificate could not be used.
 #[derive(Debug)]
@@ -117,6 +117,12 @@ impl TlsReloader {
         let key = read(&self.files)?;
         *self.current.0.write().unwrap_or_else(PoisonError::into_inner) = key;
         Ok(())
+    }
+
+    /// When the certificate in use is valid.
+    pub(crate) fn validity(&self) -> Option<CertificateValidity> {
+        let current = self.current.0.read().unwrap_or_else(PoisonError::into_inner);
+        CertificateValidity::of(current.cert.first()?)
     }
 
     pub(super) fn acceptor(&self, alpn: Alpn) -> Result<Acceptor, TlsError> {

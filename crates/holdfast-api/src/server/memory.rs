@@ -29,6 +29,7 @@ use holdfast_core::time::Now;
 use holdfast_node::client::{ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler};
 use holdfast_node::peer::PeerStatus;
 use holdfast_node::runtime::{BODY_BYTES_MAX, GcSettings, RootKey};
+use holdfast_store::DiskGauge;
 use holdfast_store::memory::{MemoryStore, StoreEvent};
 use tokio::sync::{broadcast, oneshot};
 
@@ -316,6 +317,10 @@ impl Server for MemoryNode {
 impl NodeControl for MemoryNode {
     fn layout(&self) -> &Layout {
         &self.layout
+    }
+
+    fn disk(&self) -> Option<DiskGauge> {
+        None
     }
 
     fn chord_table(&self) -> ChordTable {

@@ -24,6 +24,7 @@ use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{Location, ReadFault};
 use holdfast_node::client::ClusterClient;
 use holdfast_node::peer::PeerStatus;
+use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -57,6 +58,8 @@ pub trait Server: Send + Sync + 'static {
 pub trait NodeControl: Send + Sync {
     fn layout(&self) -> &Layout;
     fn chord_table(&self) -> ChordTable;
+    /// `None` if the node keeps its data in memory.
+    fn disk(&self) -> Option<DiskGauge>;
     /// Marks a member as in maintenance, or no longer. Gossip tells the other nodes.
     fn set_maintenance(&self, member: NodeId, on: bool);
     /// Starts to check and repair everything on this node, unless that is already running.

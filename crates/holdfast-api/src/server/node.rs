@@ -19,6 +19,7 @@ use holdfast_node::client::ClusterClient;
 use holdfast_node::founding::RegisteredWith;
 use holdfast_node::peer::PeerStatus;
 use holdfast_node::runtime::RunningNode;
+use holdfast_store::DiskGauge;
 
 use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream};
 
@@ -121,6 +122,10 @@ impl Server for NodeServer {
 impl NodeControl for NodeServer {
     fn layout(&self) -> &Layout {
         &self.running.cluster().layout
+    }
+
+    fn disk(&self) -> Option<DiskGauge> {
+        Some(self.running.disk_gauge())
     }
 
     fn chord_table(&self) -> ChordTable {

@@ -75,8 +75,16 @@ pub struct MemberStatus {
 }
 
 impl ClusterView {
+    /// Whether a member may answer for the data on its disk. `None` before it was heard of.
+    pub(crate) fn trust_of(&self, member: &MemberStatus) -> Option<Trust> {
+        if member.id == self.node {
+            return Some(self.soundness);
+        }
+        member.facts.as_ref().map(|facts| facts.trust)
+    }
+
     /// The view of a server that has no disk to report on.
-    pub(super) fn without_disk(node: NodeId, cluster: String, partitions: u32, members: Vec<MemberStatus>) -> Self {
+    pub(crate) fn without_disk(node: NodeId, cluster: String, partitions: u32, members: Vec<MemberStatus>) -> Self {
         Self {
             node,
             cluster,
@@ -96,7 +104,7 @@ impl ClusterView {
 
 impl MemberStatus {
     /// A node of which only the address is known.
-    pub(super) fn at(id: NodeId, address: String, up: bool) -> Self {
+    pub(crate) fn at(id: NodeId, address: String, up: bool) -> Self {
         Self {
             id,
             name: id.to_string(),

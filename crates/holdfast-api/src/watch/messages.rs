@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
+use crate::health::MemberReport;
 use crate::operations::samples::{RequestSample, SampledOperation};
 use crate::rest::one_of;
 use crate::server::PreferenceLists;
@@ -34,11 +35,17 @@ pub(super) enum WatchMessage {
     Happened(Value),
     /// A console session was ended.
     SignedOut(String),
+    /// The sender asks for the receiver's report.
+    ReportWanted,
+    /// The sender's report about itself.
+    Report(MemberReport),
 }
 
 impl WatchMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
         let value = match self {
+            Self::ReportWanted => json!({ "report_wanted": true }),
+            Self::Report(report) => json!({ "report": report }),
             Self::Watching => json!({ "watching": true }),
             Self::Stats(stats) => json!({ "stats": stats }),
             Self::Requests(requests) => json!({ "requests": requests }),
@@ -64,6 +71,12 @@ impl WatchMessage {
         }
         if let Some(event @ Value::Object(_)) = take("happened") {
             return Some(Self::Happened(event));
+        }
+        if take("report_wanted").is_some() {
+            return Some(Self::ReportWanted);
+        }
+        if let Some(report) = take("report") {
+            return serde_json::from_value(report).ok().map(Self::Report);
         }
         match take("signed_out") {
             Some(Value::String(session)) => Some(Self::SignedOut(session)),
@@ -143,6 +156,8 @@ mod tests {
     fn unknown_messages_are_ignored() {
         for message in [
             WatchMessage::Watching,
+            WatchMessage::ReportWanted,
+            WatchMessage::Report(super::MemberReport::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),
             WatchMessage::Happened(json!({"event": "up"})),

@@ -8,8 +8,8 @@
 //! on disk, and no other part of the node depends on it.
 
 mod event_history;
-pub(crate) mod health_summary;
 mod messages;
+mod reports;
 mod stats;
 mod task;
 
@@ -19,18 +19,17 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::ids::NodeId;
 use serde_json::Value;
-use tokio::sync::{Notify, broadcast};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::task::AbortHandle;
 
-use crate::clock::now_ms;
 use crate::console::Sessions;
 use crate::operations::Backend;
 use crate::rest::EventFormatter;
-use crate::server::{ClusterView, PreferenceLists};
+use crate::serve::TlsReloader;
 use event_history::EventHistory;
-use health_summary::{ClusterHealth, HealthSummary};
 pub(crate) use messages::SampledRequest;
-pub(crate) use stats::{NodeStats, StatsWindow, node_stats};
+use reports::MemberReports;
+pub(crate) use stats::{NodeStats, StatsWindow, memory_bytes, node_stats};
 
 /// Most frames queued for a slow client: some seconds of a busy cluster.
 const FRAMES_KEPT_MAX: usize = 512;
@@ -46,6 +45,7 @@ pub(crate) type SseFrame = Arc<str>;
 struct PeerReports {
     stats: BTreeMap<NodeId, (Instant, Value)>,
     history: EventHistory,
+    members: MemberReports,
 }
 
 /// The watch service of this process.
@@ -60,19 +60,21 @@ pub(crate) struct WatchState {
     /// `None` after shutdown was requested.
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
-    ring: Mutex<Option<Arc<PreferenceLists>>>,
+    report_arrived: watch::Sender<()>,
+    tls: Option<TlsReloader>,
     wake: Notify,
     began: Instant,
 }
 
 impl ClusterWatch {
     /// Starts the task. Call it within a tokio runtime.
-    pub(crate) fn begin(backend: Arc<Backend>, sessions: Arc<Sessions>) -> Self {
+    pub(crate) fn begin(backend: Arc<Backend>, sessions: Arc<Sessions>, tls: Option<TlsReloader>) -> Self {
         let state = Arc::new(WatchState {
             backend,
             frames: Mutex::new(Some(broadcast::Sender::new(FRAMES_KEPT_MAX))),
             reports: Mutex::new(PeerReports::default()),
-            ring: Mutex::new(None),
+            report_arrived: watch::Sender::new(()),
+            tls,
             wake: Notify::new(),
             began: Instant::now(),
         });
@@ -112,35 +114,10 @@ impl WatchState {
         self.began.elapsed()
     }
 
-    /// The health summary, as far as this node knows.
-    pub(crate) fn sentence(&self, view: &ClusterView) -> HealthSummary {
-        let Some(node) = self.backend.server.node() else {
-            return HealthSummary::of_gateway(view);
-        };
-        let hints = self.hints(view);
-        ClusterHealth {
-            view,
-            ring: self.ring(view.epoch).as_deref(),
-            repair: &node.repair_report(),
-            hints: &hints,
-            now_ms: now_ms(),
-        }
-        .sentence()
-    }
-
-    /// The preference lists of an epoch. They are cached, because there is one for each partition.
-    fn ring(&self, epoch: u64) -> Option<Arc<PreferenceLists>> {
-        let mut known = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.as_ref().is_none_or(|ring| ring.epoch != epoch) {
-            *known = self.backend.preference_lists().map(Arc::new);
-        }
-        known.clone()
-    }
-
     /// The cluster as in `GET /v1/cluster`, with the statistics of all members.
     pub(crate) fn view(&self) -> Value {
         let view = self.backend.server.view();
-        let sentence = self.sentence(&view);
+        let health = self.health(&view);
         let reports = self.reports();
         let fresh = reports
             .stats
@@ -149,19 +126,7 @@ impl WatchState {
         let stats = fresh.map(|(node, (_, stats))| (node.to_string(), stats.clone()));
         let stats = stats.collect();
         drop(reports);
-        crate::rest::view_json(&self.backend, &view, &sentence, stats)
-    }
-
-    /// Hints of this node and those that others reported recently: (holder, home, count).
-    fn hints(&self, view: &ClusterView) -> Vec<(NodeId, NodeId, u64)> {
-        let own = view.members.iter().filter(|member| member.hints_owed > 0);
-        let mut hints: Vec<_> = own.map(|member| (view.node, member.id, member.hints_owed)).collect();
-        for (holder, (at, stats)) in &self.reports().stats {
-            if *holder != view.node && at.elapsed() < REPORT_VALID_FOR {
-                hints.extend(stats::hints_in(stats, view).map(|(home, count)| (*holder, home, count)));
-            }
-        }
-        hints
+        crate::rest::view_json(&self.backend, &view, &health, stats)
     }
 
     fn reports(&self) -> MutexGuard<'_, PeerReports> {

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_core::ids::NodeId;
 use serde::Serialize;
-use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::serve::RequestStats;
-use crate::server::ClusterView;
+use crate::server::{ClusterView, MemberStatus};
 
 /// Most members whose hints are reported, those with the most hints first.
 const HOMES_MAX: usize = 8;
@@ -72,9 +70,7 @@ pub(crate) fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: D
     let rate = |count: u64| (*over >= OVER_MIN).then(|| (count as f64 / over.as_secs_f64() * 10.0).round() / 10.0);
     let own = view.members.iter().find(|member| member.id == view.node);
     let facts = own.and_then(|member| member.facts.as_ref());
-    let mut owed: Vec<_> = view.members.iter().filter(|member| member.hints_owed > 0).collect();
-    owed.sort_by_key(|member| std::cmp::Reverse(member.hints_owed));
-    let hints = owed.iter().take(HOMES_MAX).map(|member| HintsOwed {
+    let hints = most_owed(view).map(|member| HintsOwed {
         home: member.id.to_string(),
         count: member.hints_owed,
     });
@@ -97,20 +93,15 @@ pub(crate) fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: D
     }
 }
 
-/// The hints in another node's report. Unknown members are skipped, because the input is not
-/// trusted.
-pub(super) fn hints_in(stats: &Value, view: &ClusterView) -> impl Iterator<Item = (NodeId, u64)> {
-    let reported = stats["hints"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let found = reported.iter().take(HOMES_MAX).filter_map(|hint| {
-        let home = hint["for"].as_str()?;
-        let member = view.members.iter().find(|member| member.id.to_string() == home)?;
-        Some((member.id, hint["count"].as_u64()?))
-    });
-    found.collect::<Vec<_>>().into_iter()
+/// The members for which this node holds most hints.
+pub(super) fn most_owed(view: &ClusterView) -> impl Iterator<Item = &MemberStatus> {
+    let mut owed: Vec<_> = view.members.iter().filter(|member| member.hints_owed > 0).collect();
+    owed.sort_by_key(|member| std::cmp::Reverse(member.hints_owed));
+    owed.into_iter().take(HOMES_MAX)
 }
 
 /// Resident memory of this process. `None` if the system does not report it.
-fn memory_bytes() -> Option<u64> {
+pub(crate) fn memory_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;

@@ -12,7 +12,8 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use super::messages::{REQUESTS_MAX, WatchMessage, request};
 use super::stats::{StatsWindow, node_stats};
-use super::{WatchState, frame, now_ms};
+use super::{WatchState, frame};
+use crate::clock::now_ms;
 use crate::console::Sessions;
 use crate::operations::samples::{RequestSample, RequestSampleStream};
 use crate::rest::EventFormatter;
@@ -44,6 +45,8 @@ pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<Sessions>) {
     let mut signed_out = sessions.subscribe_sign_outs();
     let mut task = WatchTask::new(Arc::clone(&state), sessions);
     let mut tick: Option<(Interval, RequestSampleStream)> = None;
+    state.send_report(None);
+    state.send_datagram(None, &WatchMessage::ReportWanted.encode());
     loop {
         if task.is_wanted() {
             tick.get_or_insert_with(|| {
@@ -155,6 +158,8 @@ impl WatchTask {
             }
             Some(WatchMessage::Happened(event)) => self.state.publish(frame("happened", &event)),
             Some(WatchMessage::SignedOut(session)) => self.sessions.end(&session, now_ms()),
+            Some(WatchMessage::ReportWanted) => self.state.send_report(Some(from)),
+            Some(WatchMessage::Report(report)) => self.state.receive_report(from, report),
             None => {}
         }
     }
@@ -204,6 +209,10 @@ impl WatchTask {
         let is_listened_to = self.state.is_listened_to();
         if is_listened_to && self.ticks.is_multiple_of(WATCHING_EVERY) {
             self.state.send_datagram(None, &WatchMessage::Watching.encode());
+        }
+        // The answers arrive before the next view.
+        if is_listened_to && self.ticks % STATS_EVERY == STATS_EVERY - 1 {
+            self.state.ask_for_reports();
         }
         let is_due = self.ticks.is_multiple_of(STATS_EVERY);
         if is_due || self.ticks == FIRST_STATS {

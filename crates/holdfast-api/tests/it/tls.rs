@@ -146,3 +146,33 @@ fn negotiated(address: SocketAddr, trusted: &CertificateDer<'static>) -> Vec<u8>
     }
     stream.conn.alpn_protocol().unwrap_or_default().to_vec()
 }
+
+#[test]
+fn a_certificate_that_expires_soon_is_reported_until_it_is_renewed() {
+    let directory = Directory::new("expiry");
+    let files = directory.files();
+    let ends_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400;
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(ends_s);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let expiring = params.self_signed(&key).unwrap();
+    std::fs::write(&files.certificate, expiring.pem()).unwrap();
+    std::fs::write(&files.key, key.serialize_pem()).unwrap();
+    let server = Server::start_with(|config| config.tls = Some(files.clone()));
+    let metrics = |trusted: &CertificateDer<'static>| {
+        let (mut stream, mut page) = (connect(server.rest, trusted, &[]), String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nhost: x\r\n\r\n").unwrap();
+        stream.read_to_string(&mut page).unwrap();
+        page
+    };
+    let page = metrics(expiring.der());
+    assert!(
+        page.contains(&format!("_expiry_timestamp_seconds {ends_s}\n")),
+        "{page}"
+    );
+    assert!(page.contains("{kind=\"certificate_expiring\"} 1"), "{page}");
+
+    let renewed = write_certificate(&files);
+    server.tls.as_ref().unwrap().reload().unwrap();
+    assert!(metrics(&renewed).contains("{kind=\"certificate_expiring\"} 0"));
+}

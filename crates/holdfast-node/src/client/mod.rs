@@ -145,6 +145,11 @@ impl ClusterClient {
         self.inner.handler.handle(request, deadline_ms, what).await
     }
 
+    /// The size of the cluster.
+    pub async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
+        self.inner.handler.cluster_size().await
+    }
+
     /// Buckets that are known without a request ([`RequestHandler::registry`]).
     #[must_use]
     pub fn registry(&self) -> Arc<Registry> {

@@ -112,6 +112,12 @@ impl RunningNode {
         self.inner.lock_core().node.garbage()
     }
 
+    /// Measures the disk without locking the core.
+    #[must_use]
+    pub fn disk_gauge(&self) -> holdfast_store::DiskGauge {
+        self.inner.lock_core().engine.gauge()
+    }
+
     /// Progress of scrubs and comparisons.
     #[must_use]
     pub fn disk_health(&self) -> holdfast_core::scrub::DiskHealth {

@@ -1,7 +1,6 @@
 //! The commands `cluster …` and `locate`.
 
 use clap::{Args, Subcommand};
-use holdfast_core::gossip::CLOCK_OFF_MS;
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
@@ -14,14 +13,14 @@ use crate::failure::{Exit, Failure};
 /// Show the members and the state of the cluster
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
-    /// List all members with state, zone, disk usage, addresses, and the writes that others keep
-    /// for them
+    /// List all members with state, version, zone, disk usage, addresses, and the writes that
+    /// others keep for them
     Members {
         #[command(flatten)]
         rest: RestArgs,
     },
-    /// Say in one sentence how the cluster is. Exit code 4 if a node is down, unless it is in
-    /// maintenance
+    /// Say in one sentence how the cluster is. Exit code 4 if a node, disk, clock or certificate has
+    /// failed, 1 if data may be lost
     Status {
         #[command(flatten)]
         rest: RestArgs,
@@ -32,7 +31,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
-    /// Mark a node as down on purpose, so that nobody is alerted
+    /// Put a node in maintenance, so that nobody is alerted while it is down
     Maintenance {
         /// Name or id of the node
         node: String,
@@ -118,6 +117,7 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     let mut rows = table(&[
         "node", "name", "zone", "state", "since", "hints", "boot", "disk", "capacity", "address", "s3", "rest",
+        "version",
     ]);
     for member in list(&answer, "members") {
         if json {
@@ -146,6 +146,7 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
             display_value("address"),
             display_value("s3"),
             display_value("rest"),
+            text(member, "version").unwrap_or("-").to_owned(),
         ]);
     }
     if !json {
@@ -177,149 +178,40 @@ fn source_line(answer: &Value, seen_from: &str) -> String {
     }
 }
 
-/// A gateway only knows whether it reaches any node.
-fn status_of_gateway(answer: Value, json: bool) -> Result<(), Failure> {
-    let sentence = text(&answer, "sentence").unwrap_or("?").to_owned();
-    if text(&answer, "level") == Some("alarm") {
-        return Err(Failure::new(
-            sentence,
-            "check that the nodes run, and the network between them and the gateway",
-        )
-        .exit(Exit::Unavailable));
-    }
-    let mut out = Printer::new(json);
-    out.line(sentence, || answer)?;
-    out.finish()
-}
-
+/// Prints the node's judgement. Do not judge here: the console and the alerts would not agree.
 async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let answer = RestClient::from_args(rest)?.get(&["cluster"], &[]).await?;
-    if text(&answer, "role") == Some("gateway") {
-        return status_of_gateway(answer, json);
-    }
+    let sentence = text(&answer, "sentence").unwrap_or("?");
+    let is_gateway = text(&answer, "role") == Some("gateway");
     let members = list(&answer, "members");
-    let down: Vec<&str> = members
-        .iter()
-        .filter(|member| !is_up(member) && !is_in_maintenance(member))
-        .map(|member| text(member, "name").unwrap_or("?"))
-        .collect();
-    let absent = members
-        .iter()
-        .filter(|member| !is_up(member) && is_in_maintenance(member));
-    let absent = absent.count();
-    let mut sentence = nodes_up(members.len(), &down, absent);
-    for warning in warnings(&answer, members) {
-        sentence.push_str(&format!(" {warning}"));
-    }
-    // The node says itself what is lost or cannot be healed. Nodes that are down were named above.
-    let alarm = text(&answer, "sentence").filter(|_| down.is_empty() && text(&answer, "level") == Some("alarm"));
-    if let Some(alarm) = alarm {
-        sentence.push_str(&format!(" {alarm}"));
-    }
+    let absent = members.iter().filter(|member| !is_gateway && !is_up(member));
+    let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| is_in_maintenance(member));
+    let down: Vec<_> = down.into_iter().map(|member| &member["name"]).collect();
     let mut out = Printer::new(json);
-    out.line(&sentence, || {
+    out.line(sentence, || {
+        if is_gateway {
+            return answer.clone();
+        }
         json!({
-            "nodes": members.len(), "down": down, "maintenance": absent, "status": sentence,
-            "unsafe_no_sync": is_without_sync(&answer),
-            "forgetting": answer.get("forgetting").cloned().unwrap_or_default(),
+            "nodes": members.len(), "down": down, "maintenance": planned.len(), "status": sentence,
+            "level": answer["level"], "verdict": answer["verdict"], "findings": answer["findings"],
+            "unsafe_no_sync": answer["unsafe_no_sync"], "forgetting": answer["forgetting"],
         })
     })?;
     out.finish()?;
-    if let Some(alarm) = alarm {
-        return Err(Failure::new(
-            alarm,
-            "see `holdfast repair` and `holdfast cluster events` for details",
-        ));
-    }
-    if down.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::new(
-        sentence,
-        "start the nodes that are down; `holdfast cluster members` has their addresses",
-    )
-    .exit(Exit::Unavailable))
-}
-
-/// How many nodes are up, and the names of those that are down. `absent` nodes are in maintenance.
-fn nodes_up(nodes: usize, down: &[&str], absent: usize) -> String {
-    match down {
-        [] if nodes == 1 => "The one node is up.".to_owned(),
-        [] if absent > 0 => format!("{} of {nodes} nodes up; {absent} in maintenance.", nodes - absent),
-        [] => format!("All {nodes} nodes up."),
-        [one] => format!("{one} is down; {} of {nodes} nodes up.", nodes - 1 - absent),
-        more => format!(
-            "{} are down; {} of {nodes} nodes up.",
-            more.join(", "),
-            nodes - more.len() - absent
-        ),
-    }
-}
-
-/// Whether the node acknowledges writes before they are on disk.
-fn is_without_sync(answer: &Value) -> bool {
-    answer.get("unsafe_no_sync").and_then(Value::as_bool).unwrap_or(false)
-}
-
-/// What else needs attention, one sentence each.
-fn warnings(answer: &Value, members: &[Value]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if is_without_sync(answer) {
-        let node = answer.get("node").and_then(|node| text(node, "name")).unwrap_or("it");
-        warnings.push(format!(
-            "UNSAFE: {node} acknowledges writes before they are on disk (--unsafe-no-sync); a power cut loses them."
-        ));
-    }
-    for (node, ahead_ms) in wrong_clocks(answer, members) {
-        let (seconds, side) = (
-            ahead_ms.unsigned_abs() / 1_000,
-            if ahead_ms > 0 { "ahead" } else { "behind" },
-        );
-        warnings.push(format!(
-            "The clock of {node} is {seconds} s {side}: set it, for example with NTP."
-        ));
-    }
-    for node in refilling(members) {
-        warnings.push(format!(
-            "{node} lost its disk, or had an old copy of it: it restores its data from the other nodes, and answers no reads until then."
-        ));
-    }
-    let forgetting = answer.get("forgetting").unwrap_or(&Value::Null);
-    if let Some(holder) = forgetting.get("held_by").and_then(|node| text(node, "name")) {
-        let bytes = show_bytes(number(forgetting, "bytes"));
-        let why = text(forgetting, "held_because").unwrap_or("not ready");
-        warnings.push(format!(
-            "{bytes} of deleted and overwritten data cannot be freed yet, because of {holder} ({why})."
-        ));
-    }
-    warnings
-}
-
-/// Nodes whose clocks are wrong, and how far each is ahead. If the asked node's own clock is wrong,
-/// all others look wrong to it, so only it is named.
-fn wrong_clocks<'a>(answer: &'a Value, members: &'a [Value]) -> Vec<(&'a str, i64)> {
-    if let Some(off_ms) = answer.get("clock_off_ms").and_then(Value::as_i64) {
-        let node = answer.get("node").and_then(|node| text(node, "name")).unwrap_or("it");
-        return vec![(node, off_ms)];
-    }
-    let ahead_ms = |member: &Value| member.get("clock_ahead_ms").and_then(Value::as_i64);
-    members
-        .iter()
-        .filter_map(|member| Some((text(member, "name").unwrap_or("?"), ahead_ms(member)?)))
-        .filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > CLOCK_OFF_MS)
-        .collect()
-}
-
-/// Members that are restoring their store from the other nodes.
-fn refilling(members: &[Value]) -> impl Iterator<Item = &str> {
-    let is_filling = |member: &&Value| {
-        let facts = member.get("facts");
-        is_up(member) && facts.and_then(|facts| text(facts, "soundness")) == Some("filling")
+    let is_alarm = text(&answer, "level") == Some("alarm");
+    let exit = match text(&answer, "verdict") {
+        Some("ok") => return Ok(()),
+        Some("data_loss") => Exit::Failed,
+        Some(_) => Exit::Unavailable,
+        // A server of the first release gives no verdict.
+        None if !down.is_empty() || (is_gateway && is_alarm) => Exit::Unavailable,
+        None if is_alarm => Exit::Failed,
+        None => return Ok(()),
     };
-    members
-        .iter()
-        .filter(is_filling)
-        .map(|member| text(member, "name").unwrap_or("?"))
+    let worst = &answer["findings"][0];
+    let advice = text(worst, "what_to_do").unwrap_or("see `holdfast cluster members`");
+    Err(Failure::new(text(worst, "message").unwrap_or(sentence), advice).exit(exit))
 }
 
 fn is_up(member: &Value) -> bool {
@@ -338,11 +230,15 @@ fn state(member: &Value) -> String {
         (false, Some("stopped")) => "stopped",
         (false, _) => "down",
     };
-    if is_in_maintenance(member) {
-        format!("{state}, maintenance")
-    } else {
-        state.to_owned()
-    }
+    let notes = [
+        Some(state.to_owned()),
+        is_in_maintenance(member).then(|| "maintenance".to_owned()),
+        (member["disk_full"] == true).then(|| "disk full".to_owned()),
+        member["refill"]["percent"]
+            .as_u64()
+            .map(|percent| format!("refilling {percent} %")),
+    ];
+    notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// Runs `locate`.

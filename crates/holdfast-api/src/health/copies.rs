@@ -1,0 +1,190 @@
+//! What the state of the members means for objects: how many copies they have, and whether they can
+//! be read and written. Buckets with the same settings are judged together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::bucket::BucketSettings;
+use holdfast_core::ids::{NodeId, Partition};
+use holdfast_core::member::facts::Hinted;
+use holdfast_core::registry::N_DEFAULT;
+
+use super::wording::{counted, join_names};
+use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::server::MemberStatus;
+
+/// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Replication {
+    n: usize,
+    r: usize,
+    w: usize,
+    sloppy: bool,
+}
+
+impl Replication {
+    fn of(settings: BucketSettings, members: usize) -> Self {
+        let [n, r, w] = [settings.n, settings.r, settings.w].map(|count| usize::from(count).min(members));
+        Self {
+            n,
+            r,
+            w,
+            sloppy: settings.sloppy,
+        }
+    }
+
+    fn by_default(members: usize) -> Self {
+        let [n, majority] = [N_DEFAULT, N_DEFAULT / 2 + 1].map(|count| usize::from(count).min(members));
+        Self {
+            n,
+            r: majority,
+            w: majority,
+            sloppy: true,
+        }
+    }
+
+    fn all_nodes_needed(self, members: usize) -> Option<String> {
+        let what = match (self.r == members, self.w == members) {
+            (true, true) => "Requests",
+            (true, false) => "Reads",
+            (false, true) => "Writes",
+            (false, false) => return None,
+        };
+        (members > 1).then(|| format!("{what} fail unless all {members} nodes are up."))
+    }
+}
+
+/// A warning if a bucket with these settings stops when any one node is down.
+pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
+    Replication::of(settings, members).all_nodes_needed(members)
+}
+
+fn copies(count: usize) -> String {
+    counted(count as u64, "copy", "copies")
+}
+
+impl ClusterHealth<'_> {
+    pub(super) fn copy_findings(&self) -> Vec<HealthFinding> {
+        let (up, all) = (self.members_up().count(), self.view.members.len());
+        let mut findings = Vec::new();
+        if up * 2 <= all {
+            findings.push(FindingKind::Unavailable.says(format!(
+                "Only {up} of {all} nodes can be reached: buckets and access keys cannot be changed."
+            )));
+        }
+        let usual = Replication::by_default(all);
+        let mut groups: BTreeMap<Replication, Vec<&str>> = BTreeMap::new();
+        for (name, settings) in self.buckets {
+            groups.entry(Replication::of(*settings, all)).or_default().push(name);
+        }
+        if groups.remove(&usual).is_some() || groups.is_empty() {
+            findings.extend(self.judge_replication(usual));
+        }
+        for (replication, names) in groups {
+            if let Some(HealthFinding { kind, text }) = self.judge_replication(replication) {
+                let noun = if names.len() == 1 { "Bucket" } else { "Buckets" };
+                findings.push(kind.says(format!("{noun} {}: {text}", join_names(&names))));
+            }
+        }
+        findings.extend(
+            [false, true]
+                .into_iter()
+                .filter_map(|is_back| self.waiting_writes(is_back)),
+        );
+        findings
+    }
+
+    fn judge_replication(&self, replication: Replication) -> Option<HealthFinding> {
+        let Replication { n, r, w, sloppy } = replication;
+        let all = self.view.members.len();
+        let readers = self.ids_up(|member| !self.is_refilling(member));
+        // A member that refills its disk takes writes only as a stand-in (rule S2).
+        let writers = self.ids_up(|member| !self.is_full(member) && (sloppy || !self.is_refilling(member)));
+        if readers.len() == all && writers.len() == all {
+            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(all)?));
+        }
+        let readable = self.homes_among(&readers, n);
+        let old_copies = *readable.iter().min()?;
+        let new_copies = if sloppy {
+            writers.len().min(n)
+        } else {
+            self.homes_among(&writers, n).into_iter().min()?
+        };
+        let mut failures = Vec::new();
+        if new_copies < w {
+            let which = if writers.len() < w { "Writes" } else { "Some writes" };
+            failures.push(format!(
+                "{which} fail: they need {}, and {new_copies} can be stored.",
+                copies(w)
+            ));
+        }
+        if old_copies < r {
+            let percent = (readable.iter().filter(|count| **count < r).count() * 100).div_ceil(readable.len());
+            failures.push(format!(
+                "{percent} % of the objects may be unreadable: a read needs {}, and they have as few as {old_copies}.",
+                copies(r)
+            ));
+        }
+        if !failures.is_empty() {
+            return Some(FindingKind::Unavailable.says(failures.join(" ")));
+        }
+        let fewest = old_copies.min(new_copies);
+        let which = if writers.len() == fewest { "New" } else { "Some" };
+        let up = self.members_up().count();
+        let until = match all - up {
+            _ if readers.len().min(writers.len()) < up => "",
+            1 => " until it is back",
+            _ => " until the nodes are back",
+        };
+        let text = format!("{which} objects have {} instead of {n}{until}.", copies(fewest));
+        (fewest < n).then_some(FindingKind::CopiesMissing.says(text))
+    }
+
+    fn ids_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {
+        self.members_up()
+            .filter(|member| is_meant(member))
+            .map(|member| member.id)
+            .collect()
+    }
+
+    /// For each partition, how many of its `n` homes are among these members.
+    fn homes_among(&self, members: &BTreeSet<NodeId>, n: usize) -> Vec<usize> {
+        let count = |number: usize| {
+            let homes = self.layout.preference_list(Partition(number as u16)).take(n);
+            homes.filter(|home| members.contains(home)).count()
+        };
+        (0..self.layout.partition_count()).map(count).collect()
+    }
+
+    /// The hints for members that can take them again (`is_back`), or for those that cannot.
+    fn waiting_writes(&self, is_back: bool) -> Option<HealthFinding> {
+        let (mut total, mut homes, mut holders) = (0_u64, BTreeSet::new(), BTreeSet::new());
+        for (holder, report) in self.reporting() {
+            for (id, count) in &report.hints {
+                let home = self.view.members.iter().find(|member| member.id == NodeId(*id));
+                if let Some(home) = home.filter(|home| (home.up && !self.is_full(home)) == is_back) {
+                    total = total.saturating_add(*count);
+                    homes.insert(home.name.as_str());
+                    holders.insert(holder.name.as_str());
+                }
+            }
+        }
+        let [homes, holders] = [homes, holders].map(|names| join_names(&Vec::from_iter(names)));
+        let holds_uncounted = |member: &MemberStatus| {
+            let hinted = member.facts.as_ref().map(|facts| &facts.hinted);
+            !self.reports.contains_key(&member.id) && hinted.is_some_and(|hinted| *hinted != Hinted::Only(Vec::new()))
+        };
+        let at_least = if self.members_up().any(holds_uncounted) {
+            "At least "
+        } else {
+            ""
+        };
+        let text = if is_back {
+            let writes = counted(total, "write is", "writes are");
+            format!("{at_least}{writes} being delivered to {homes}.")
+        } else {
+            let writes = counted(total, "write waits", "writes wait");
+            format!("{at_least}{writes} for {homes} on {holders}.")
+        };
+        (total > 0).then_some(FindingKind::WritesWaiting.says(text))
+    }
+}

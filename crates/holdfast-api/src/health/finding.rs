@@ -1,0 +1,167 @@
+//! What can be wrong with a cluster, how much it matters, and what to do about it.
+
+/// The colour of the console.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum HealthLevel {
+    /// Nothing to do.
+    Good,
+    /// Something needs attention, and the cluster still serves.
+    Warning,
+    /// Requests fail, or data may be lost.
+    Alarm,
+}
+
+impl HealthLevel {
+    pub(crate) const ALL: [Self; 3] = [Self::Good, Self::Warning, Self::Alarm];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Warning => "watch",
+            Self::Alarm => "alarm",
+        }
+    }
+}
+
+/// What a script should conclude. `ok`: nothing has failed. `degraded`: a node, disk, clock or
+/// certificate has failed. `data_loss`: acknowledged writes may be lost
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, utoipa::ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HealthVerdict {
+    Ok,
+    Degraded,
+    DataLoss,
+}
+
+#[derive(Debug)]
+pub(crate) struct HealthFinding {
+    pub(crate) kind: FindingKind,
+    /// Whole sentences.
+    pub(crate) text: String,
+}
+
+/// The summary lists findings in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum FindingKind {
+    DataLoss,
+    Unavailable,
+    CertificateExpired,
+    NodeDown,
+    DiskFull,
+    Refilling,
+    ClockOff,
+    Maintenance,
+    CopiesMissing,
+    WritesWaiting,
+    DiskLow,
+    CertificateExpiring,
+    UnsafeNoSync,
+    VersionsDiffer,
+    Repairing,
+    SpaceHeld,
+    AllNodesNeeded,
+}
+
+impl FindingKind {
+    pub(crate) const ALL: [Self; 17] = [
+        Self::DataLoss,
+        Self::Unavailable,
+        Self::CertificateExpired,
+        Self::NodeDown,
+        Self::DiskFull,
+        Self::Refilling,
+        Self::ClockOff,
+        Self::Maintenance,
+        Self::CopiesMissing,
+        Self::WritesWaiting,
+        Self::DiskLow,
+        Self::CertificateExpiring,
+        Self::UnsafeNoSync,
+        Self::VersionsDiffer,
+        Self::Repairing,
+        Self::SpaceHeld,
+        Self::AllNodesNeeded,
+    ];
+
+    pub(super) const fn says(self, text: String) -> HealthFinding {
+        HealthFinding { kind: self, text }
+    }
+
+    /// The word in REST and in the metrics. Alerts depend on it.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::DataLoss => "data_loss",
+            Self::Unavailable => "unavailable",
+            Self::CertificateExpired => "certificate_expired",
+            Self::NodeDown => "node_down",
+            Self::DiskFull => "disk_full",
+            Self::Refilling => "refilling",
+            Self::ClockOff => "clock_off",
+            Self::Maintenance => "maintenance",
+            Self::CopiesMissing => "copies_missing",
+            Self::WritesWaiting => "writes_waiting",
+            Self::DiskLow => "disk_low",
+            Self::CertificateExpiring => "certificate_expiring",
+            Self::UnsafeNoSync => "unsafe_no_sync",
+            Self::VersionsDiffer => "versions_differ",
+            Self::Repairing => "repairing",
+            Self::SpaceHeld => "space_held",
+            Self::AllNodesNeeded => "all_nodes_needed",
+        }
+    }
+
+    pub(crate) const fn level(self) -> HealthLevel {
+        match self {
+            Self::DataLoss | Self::Unavailable | Self::CertificateExpired => HealthLevel::Alarm,
+            Self::SpaceHeld | Self::AllNodesNeeded => HealthLevel::Good,
+            _ => HealthLevel::Warning,
+        }
+    }
+
+    /// Missing copies count through their cause, so that planned maintenance fails no script.
+    pub(super) const fn verdict(self) -> HealthVerdict {
+        match self {
+            Self::DataLoss => HealthVerdict::DataLoss,
+            Self::Unavailable
+            | Self::CertificateExpired
+            | Self::NodeDown
+            | Self::DiskFull
+            | Self::Refilling
+            | Self::ClockOff => HealthVerdict::Degraded,
+            _ => HealthVerdict::Ok,
+        }
+    }
+
+    pub(crate) const fn advice(self) -> &'static str {
+        match self {
+            Self::DataLoss => {
+                "start every node that may have a good copy and run `holdfast repair`; the log of the node \
+                 names the keys"
+            }
+            Self::Unavailable => {
+                "start the nodes that are down, check the network to them, and free space on full disks"
+            }
+            Self::CertificateExpired | Self::CertificateExpiring => {
+                "renew the certificate, and send the process SIGHUP"
+            }
+            Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
+            Self::DiskFull => {
+                "enlarge the disk, or delete objects: their space is freed after about 70 minutes, if all \
+                 nodes are up"
+            }
+            Self::Refilling => "keep the other nodes up until the data is copied back",
+            Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
+            Self::Maintenance => "start the node when its maintenance is over",
+            Self::CopiesMissing => "stop no other node until all nodes are up and have disk space",
+            Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",
+            Self::DiskLow => "enlarge the disk, or delete objects",
+            Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the node",
+            Self::VersionsDiffer => {
+                "finish the upgrade, one node at a time; `holdfast cluster members` has the versions"
+            }
+            Self::Repairing => "nothing, unless damage is found again: then check the disk",
+            Self::SpaceHeld => "keep all nodes up, with right clocks",
+            Self::AllNodesNeeded => "use buckets whose r and w are smaller than the number of nodes",
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Judges the health of the cluster. [`ClusterHealth::judge`] is the only place that does: the
+//! console, the command line, REST, exit codes and alerts all show its result.
+//!
+//! It is a pure function of what one node knows: its own view, and the reports of other members.
+//!
+//! **Weak**: a node that returns may lack writes for which no other node stood in. Nobody counts
+//! those before the next comparison, so they are not reported.
+
+mod copies;
+mod finding;
+mod members;
+mod refill;
+mod report;
+#[cfg(test)]
+mod tests;
+mod wording;
+
+use std::collections::BTreeMap;
+
+use holdfast_core::bucket::BucketSettings;
+use holdfast_core::ids::NodeId;
+use holdfast_core::layout::Layout;
+use holdfast_core::member::facts::Trust;
+use holdfast_core::repair::RepairReport;
+use holdfast_store::DiskBytes;
+
+use crate::serve::CertificateValidity;
+use crate::server::{ClusterView, MemberStatus};
+pub(crate) use copies::all_nodes_needed;
+pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel, HealthVerdict};
+pub(crate) use refill::RefillProgress;
+pub(crate) use report::{MemberReport, VERSION};
+
+/// Everything that the judgement depends on.
+pub(crate) struct ClusterHealth<'a> {
+    pub(crate) view: &'a ClusterView,
+    pub(crate) layout: &'a Layout,
+    pub(crate) buckets: &'a [(&'a str, BucketSettings)],
+    /// The reports of the members, this node included.
+    pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
+    /// This node's repair.
+    pub(crate) repair: &'a RepairReport,
+    pub(crate) now_ms: u64,
+}
+
+/// The judgement.
+pub(crate) struct HealthSummary {
+    /// The most severe finding comes first.
+    pub(crate) findings: Vec<HealthFinding>,
+    pub(crate) sentence: String,
+    pub(crate) members: BTreeMap<NodeId, MemberHealth>,
+}
+
+/// What the judgement took to be true of a member.
+#[derive(Default)]
+pub(crate) struct MemberHealth {
+    pub(crate) version: Option<String>,
+    pub(crate) disk: Option<DiskBytes>,
+    pub(crate) is_full: bool,
+    pub(crate) refill: Option<RefillProgress>,
+}
+
+impl HealthSummary {
+    fn new(mut findings: Vec<HealthFinding>, closing: Option<String>) -> Self {
+        findings.sort_by_key(|finding| finding.kind);
+        let texts = findings.iter().map(|finding| finding.text.clone());
+        Self {
+            sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
+            findings,
+            members: BTreeMap::new(),
+        }
+    }
+
+    /// A gateway knows which nodes it reaches, but not their state.
+    pub(crate) fn of_gateway(view: &ClusterView, certificate: Option<CertificateValidity>, now_ms: u64) -> Self {
+        let nodes = || view.members.iter().filter(|member| member.id != view.node);
+        let (known, reached) = (nodes().count(), nodes().filter(|member| member.up).count());
+        let reach = format!("This gateway reaches {reached} of {known} known nodes.");
+        let expiry = certificate.and_then(|validity| members::certificate_finding("this gateway", validity, now_ms));
+        let mut findings = Vec::from_iter(expiry);
+        if reached == 0 {
+            findings.push(FindingKind::Unavailable.says(reach));
+            return Self::new(findings, None);
+        }
+        Self::new(
+            findings,
+            Some(format!("{reach} Ask a node for the state of the cluster.")),
+        )
+    }
+
+    pub(crate) fn level(&self) -> HealthLevel {
+        let levels = self.findings.iter().map(|finding| finding.kind.level());
+        levels.max().unwrap_or(HealthLevel::Good)
+    }
+
+    pub(crate) fn verdict(&self) -> HealthVerdict {
+        let verdicts = self.findings.iter().map(|finding| finding.kind.verdict());
+        verdicts.max().unwrap_or(HealthVerdict::Ok)
+    }
+}
+
+impl ClusterHealth<'_> {
+    pub(crate) fn judge(&self) -> HealthSummary {
+        let mut findings = self.member_findings();
+        findings.extend(self.copy_findings());
+        let members = &self.view.members;
+        let all_up = members.iter().all(|member| member.up).then(|| {
+            let mut text = match members.len() {
+                1 => "The one node is up.".to_owned(),
+                count => format!("All {count} nodes up."),
+            };
+            if findings.is_empty() {
+                text.push_str(" No write waits for a node, and no damage is known.");
+            }
+            text
+        });
+        let health = |member: &MemberStatus| MemberHealth {
+            version: self.reports.get(&member.id).map(|report| report.version.clone()),
+            disk: self.disk(member),
+            is_full: self.is_full(member),
+            refill: self.refill_progress(member),
+        };
+        HealthSummary {
+            members: members.iter().map(|member| (member.id, health(member))).collect(),
+            ..HealthSummary::new(findings, all_up)
+        }
+    }
+
+    fn members_up(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.view.members.iter().filter(|member| member.up)
+    }
+
+    /// The members that are up and have reported.
+    fn reporting(&self) -> impl Iterator<Item = (&MemberStatus, &MemberReport)> {
+        self.members_up()
+            .filter_map(|member| Some((member, self.reports.get(&member.id)?)))
+    }
+
+    /// Gossip has the same figures as a report, but they are up to a minute old.
+    fn disk(&self, member: &MemberStatus) -> Option<DiskBytes> {
+        let reported = self.reports.get(&member.id).and_then(|report| report.disk_bytes);
+        let gossiped = member
+            .facts
+            .as_ref()
+            .map(|facts| (facts.disk_used_bytes, facts.disk_total_bytes));
+        let (used, total) = reported.or(gossiped)?;
+        (total > 0).then_some(DiskBytes { used, total })
+    }
+
+    fn is_full(&self, member: &MemberStatus) -> bool {
+        match self.reports.get(&member.id) {
+            Some(report) => report.is_full,
+            None => self.disk(member).is_some_and(DiskBytes::has_only_reserve),
+        }
+    }
+
+    fn is_refilling(&self, member: &MemberStatus) -> bool {
+        member.up && self.view.trust_of(member) == Some(Trust::Filling)
+    }
+}

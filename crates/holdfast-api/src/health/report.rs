@@ -1,0 +1,35 @@
+//! What a member tells the others about itself, beyond what gossip carries.
+
+use serde::{Deserialize, Serialize};
+
+use crate::serve::CertificateValidity;
+
+/// The version of this program.
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Travels as JSON in one datagram. Other versions may send more fields or fewer.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MemberReport {
+    /// The run of the member, as in gossip. A report says nothing about another run.
+    pub(crate) run: u64,
+    pub(crate) version: String,
+    /// Used and total bytes of its file system.
+    pub(crate) disk_bytes: Option<(u64, u64)>,
+    /// Whether it refuses new data.
+    pub(crate) is_full: bool,
+    /// The size of its store. Measured only while some member refills its disk.
+    pub(crate) stored_bytes: Option<u64>,
+    /// The average growth of its store during that time.
+    pub(crate) refill_bytes_per_s: u64,
+    pub(crate) certificate: Option<CertificateValidity>,
+    pub(crate) unsafe_no_sync: bool,
+    /// Objects that were damaged on several nodes at once, since its start.
+    pub(crate) copies_lost: u64,
+    /// Objects that its last repair could not restore.
+    pub(crate) unhealed: u64,
+    /// Damaged copies that its running scrub has found.
+    pub(crate) damaged: u64,
+    /// The ids of the members for which it holds most hints, each with their number.
+    pub(crate) hints: Vec<(u64, u64)>,
+}

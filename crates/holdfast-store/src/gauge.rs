@@ -1,0 +1,39 @@
+//! Tells operators how full the disk is, and how much of that is the store's.
+
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+use crate::rows::RowStore;
+use crate::space::{DiskBytes, FreeSpace};
+
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// Measures the disk of an engine, and cannot change what it stores.
+pub struct DiskGauge {
+    pub(crate) rows: Arc<RowStore>,
+    pub(crate) space: Arc<FreeSpace>,
+}
+
+impl DiskGauge {
+    /// `None`: the system does not say.
+    #[must_use]
+    pub fn disk_bytes(&self) -> Option<DiskBytes> {
+        self.space.disk_bytes()
+    }
+
+    /// Whether new data is refused.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.space.is_full()
+    }
+
+    /// The size of rows and chunks, without the holes of removed chunks. This looks at every
+    /// segment file.
+    #[must_use]
+    pub fn stored_bytes(&self) -> Option<u64> {
+        let segments = std::fs::read_dir(&self.space.path).ok()?;
+        let blocks = segments.filter_map(|segment| Some(segment.ok()?.metadata().ok()?.blocks()));
+        Some(blocks.sum::<u64>() * BLOCK_BYTES + self.rows.stored_bytes())
+    }
+}

@@ -1,0 +1,73 @@
+"""Prometheus' own tool accepts the metrics and the rules, and each alert fires on a series that a node really has."""
+
+import time
+
+import yaml
+from harness import ADMIN_TOKEN, check, finish, run, s3_client
+from monitoring import PROMTOOL, RULES, assert_firing, page, roomy, scrape
+
+PUTS = 'holdfast_requests_total{front_end="s3",operation="PutObject",status="200"}'
+
+
+def found(*kinds: str) -> dict[str, str]:
+    return {f'holdfast_health_finding{{kind="{kind}"}}': "1" for kind in kinds}
+
+
+# What must differ from a healthy node for each alert, and for how many minutes.
+CAUSES: dict[str, tuple[dict[str, str], int]] = {
+    "HoldfastMemberDown": ({'holdfast_members{state="unheard"}': "1"}, 20),
+    "HoldfastMayHaveLostWrites": ({"holdfast_copies_lost": "1"}, 20),
+    "HoldfastUnavailable": ({PUTS: "0+600", PUTS.replace("200", "503"): "0+60"}, 20),
+    "HoldfastDiskFilling": ({'holdfast_disk_free_ratio{member="node-1"}': "0.09"}, 20),
+    "HoldfastClockOff": (found("clock_off"), 20),
+    "HoldfastAbstains": ({'holdfast_soundness{state="unvouched"}': "1"}, 20),
+    "HoldfastOwesForADay": ({'holdfast_hints_owed_seconds{member="node-1"}': "86000+60"}, 20),
+    "HoldfastSpaceHeld": ({'holdfast_gate_held{member="node-1"}': "1"}, 400),
+    "HoldfastUnsafe": ({"holdfast_unsafe_no_sync": "1"}, 20),
+    "HoldfastTooFewCopies": (found("unavailable"), 20),
+    "HoldfastCopiesMissing": (found("copies_missing", "refilling"), 20),
+    "HoldfastDiskFull": (found("disk_full"), 20),
+    "HoldfastCertificateExpiring": (found("certificate_expiring"), 80),
+    "HoldfastCertificateExpired": (found("certificate_expired"), 20),
+    "HoldfastVersionsDiffer": (found("versions_differ"), 1500),
+}
+
+s3 = s3_client()
+s3.create_bucket(Bucket="counted")
+s3.put_object(Bucket="counted", Key="a", Body=b"x" * 5000)
+# A node that has just started may not have heard of the others, and a count asks only one copy.
+deadline = time.monotonic() + 30
+SETTLED = {'holdfast_members{state="up"}': "3", 'holdfast_bucket_objects{bucket="counted"}': "1"}
+while not SETTLED.items() <= (healthy := roomy(scrape(ADMIN_TOKEN))).items():
+    assert time.monotonic() < deadline, healthy
+    time.sleep(0.1)
+
+with check("promtool accepts the metrics and the rules"):
+    run(PROMTOOL, "check", "metrics", stdin=page(ADMIN_TOKEN).encode())
+    run(PROMTOOL, "check", "rules", "--lint-fatal", RULES)
+
+with check("the metrics have the version, the process, the traffic and the disks"):
+    assert [name for name in healthy if name.startswith("holdfast_build_info{version=")]
+    assert 0 < float(healthy["process_open_fds"]) < float(healthy["process_max_fds"])
+    assert float(healthy["process_cpu_seconds_total"]) > 0 and float(healthy["process_resident_memory_bytes"]) > 1e6
+    assert abs(float(healthy["process_start_time_seconds"]) - time.time()) < 900
+    assert int(scrape()["holdfast_received_bytes_total"]) >= 5000 and int(scrape()["holdfast_sent_bytes_total"]) > 0
+    assert 0 < int(healthy['holdfast_disk_free_bytes{member="node-0"}']) < int(healthy['holdfast_disk_size_bytes{member="node-0"}'])
+
+with check("buckets are counted, but only for a reader with credentials"):
+    assert healthy['holdfast_bucket_bytes{bucket="counted"}'] == "5000"
+    assert 'bucket="' not in page() + page("a wrong token")
+
+with check("no alert fires for a healthy cluster, or for maintenance"):
+    assert_firing(healthy, set(), minutes=1500)
+    assert_firing(healthy | found("maintenance", "copies_missing"), set())
+
+for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]:
+    with check(f"{rule['alert']} fires, and says what to do"):
+        changed, minutes = CAUSES[rule["alert"]]
+        assert {name.replace("503", "200") for name in changed} <= scrape().keys(), "no node has this series"
+        assert_firing(healthy | changed, {rule["alert"]}, minutes)
+        assert rule["annotations"].keys() == {"summary", "do"} and rule["labels"]["severity"] in ("warning", "critical")
+        assert f"`{rule['alert']}`" in (RULES.parents[1] / "docs/alarms.md").read_text()
+
+finish()
