@@ -16,7 +16,7 @@ export function shareForm(bucket, key) {
     try {
       const link = await send("POST", at(bucket, "share", key), undefined, { query: { expires_s: expiry.value } });
       put(result, command(link.url), h("p", { class: "dim small" },
-        `Everybody with this link can read the object until ${when(link.until)}. It is signed with ${link.signed_by}; turning that key off ends it.`));
+        `Everybody with this link can read the object until ${when(link.until)}. To end it sooner, turn off the key ${link.signed_by}. That ends all its links.`));
     } catch (problem) {
       put(result, h("p", {}, explain(problem).join(" ")));
     }

@@ -110,13 +110,7 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
             "choose another name",
         ));
     }
-    let key = AccessKey {
-        id: key_id(random_u128()),
-        secret: new_secret(),
-        name,
-        created_ms: now_ms(),
-        state: KeyState::Enabled,
-    };
+    let key = new_key(name);
     app.backend.client.put_access_key(key.clone()).await?;
     let response = SortedJson(KeyCreated {
         status: Success::Success,
@@ -213,6 +207,16 @@ fn key_json(key: &AccessKey) -> Key {
         },
         // The root key was created with the cluster, and that time is not stored.
         created: (key.created_ms != 0).then(|| time(key.created_ms)),
+    }
+}
+
+pub(super) fn new_key(name: String) -> AccessKey {
+    AccessKey {
+        id: key_id(random_u128()),
+        secret: new_secret(),
+        name,
+        created_ms: now_ms(),
+        state: KeyState::Enabled,
     }
 }
 

@@ -1,11 +1,12 @@
 //! Creates presigned S3 URLs that read one object for a limited time.
 //!
 //! The node signs with the caller's own access key. A client that knows the secret could do the
-//! same, but the console does not keep the secret in the browser. For the admin token, the root key
-//! signs.
+//! same, but the console does not keep the secret in the browser. The root key and the admin token
+//! cannot be disabled, so their links are signed by a key that is made for links.
 
 use axum::extract::State;
-use holdfast_core::bucket::KeyState;
+use holdfast_core::bucket::{AccessKey, KeyState};
+use holdfast_node::client::ClusterClient;
 use holdfast_s3::limits::EXPIRES_S_MAX;
 use holdfast_s3::signature::sign::RequestSigner;
 use http::StatusCode;
@@ -14,7 +15,8 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::App;
 use super::json::{SortedJson, Success, time};
-use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults};
+use super::keys::new_key;
+use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, WriteFaults};
 use super::query::Query;
 use super::upload::Target;
 use crate::authentication::Caller;
@@ -22,6 +24,7 @@ use crate::clock::now_ms;
 use crate::problem::{ApiResult, Problem};
 
 const EXPIRES_S: u64 = 3600;
+const LINK_KEY_NAME: &str = "share links";
 
 /// Lifetime of the URL.
 #[derive(Deserialize, Default, IntoParams)]
@@ -51,12 +54,13 @@ pub(super) struct SharedLink {
 
 /// Create a URL that reads an object
 ///
-/// Creates a presigned S3 URL, signed with the caller's access key, or with the root key for the
-/// admin token. The object need not exist yet.
+/// Creates a presigned S3 URL, signed with the caller's access key. For the root key and the admin
+/// token, the key named `share links` signs, which is created if none is enabled. The object need
+/// not exist yet.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/share/{*key}", operation_id = "share_object", tag = "objects",
     params(Target, Expiry),
-    responses((status = 200, description = "The URL", body = SharedLink), BadRequest, NoSuchBucket, AnyConflict, ReadFaults)
+    responses((status = 200, description = "The URL", body = SharedLink), BadRequest, NoSuchBucket, AnyConflict, WriteFaults)
 )]
 pub(super) async fn share(
     State(app): App,
@@ -72,11 +76,12 @@ pub(super) async fn share(
         ));
     }
     let bucket = app.backend.bucket(&bucket).await?;
-    let signer = match (&app.root_key_id, caller.principal.as_str()) {
-        (Some(root), "admin") => root.clone(),
-        (_, principal) => principal.to_owned(),
+    let client = &app.backend.client;
+    let key_found = if caller.manages_keys {
+        Some(link_key(client).await?)
+    } else {
+        client.access_key(&caller.principal).await?
     };
-    let key_found = app.backend.client.access_key(&signer).await?;
     let Some(signer) = key_found.filter(|key| key.state == KeyState::Enabled) else {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -109,4 +114,27 @@ pub(super) async fn share(
         until: time(until_ms),
         signed_by: signer.id,
     }))
+}
+
+/// Two first links at the same time may each create a key. Both keys work, and both are listed.
+async fn link_key(client: &ClusterClient) -> ApiResult<AccessKey> {
+    let signs_links = |key: &AccessKey| key.name == LINK_KEY_NAME && key.state == KeyState::Enabled;
+    let keys = match client.access_keys().await {
+        Ok(keys) => keys,
+        // Links can be made without a majority, if this node knows the key.
+        Err(fault) => {
+            return Ok(client
+                .registry()
+                .access_keys()
+                .find(|key| signs_links(key))
+                .cloned()
+                .ok_or(fault)?);
+        }
+    };
+    if let Some(key) = keys.into_iter().find(signs_links) {
+        return Ok(key);
+    }
+    let key = new_key(LINK_KEY_NAME.to_owned());
+    client.put_access_key(key.clone()).await?;
+    Ok(key)
 }
