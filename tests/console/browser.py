@@ -83,7 +83,7 @@ def from_sources(page):
 
 
 def sign_in(page, key, secret):
-    page.goto("/console/")
+    page.goto("/console/ring")
     page.get_by_label("Access key ID").fill(key)
     page.get_by_label("Secret access key").fill(secret)
     page.get_by_role("button", name="Sign in").click()

@@ -21,7 +21,7 @@ def serve(page, count):
                     maintenance=False, hints_owed=0, facts=None, clock_ahead_ms=0, s3="", rest="", address="")
 
     view = {
-        "status": "success", "level": "watch", "partitions": len(lists), "epoch": 1, "checked": {"scrub": {}},
+        "status": "success", "role": "node", "level": "watch", "partitions": len(lists), "epoch": 1, "checked": {"scrub": {}},
         "sentence": "node-1 is down for 4 min. Some objects have 2 copies instead of 3 until it is back. "
                     "1,624 writes wait for node-1 on node-2 and node-5.",
         "node": {"id": members[0]["id"], "name": "node-0"},

@@ -28,8 +28,8 @@ BYTES_MAX = 150 * 1024
 FIRST_PICTURE_MS_MAX = 100 if nodes.os.environ.get("HOLDFAST_IDLE") else 1500
 
 PAGES = {
-    "ring": "/console/",
-    "ring-table": "/console/?as=table",
+    "ring": "/console/ring",
+    "ring-table": "/console/ring?as=table",
     "buckets": "/console/buckets",
     "objects": "/console/buckets/photos?prefix=sea%2F",
     "object": "/console/buckets/photos/object?key=sea%2Fkelp.png",
@@ -232,15 +232,19 @@ def few_and_many(opened):
                 picture(page, f"ring-of-{count}")
                 assert not violations(page), violations(page)
                 assert overflows(page) <= 0
+                page.get_by_role("link", name="Buckets", exact=True).click()
+                page.get_by_role("button", name="New bucket").click()
+                assert page.locator("form select").first.locator("option").count() == min(count, 9), "at most one copy a node"
                 opened.complaints.clear()  # The invented stream ends, and is asked for again.
 
 
 def buckets_and_objects(opened):
-    with check("a bucket is made and deleted, its name typed first"):
+    with check("the console opens on buckets; one is made, with at most a copy a node, and deleted, its name typed first"):
         with opened.page(URL) as page:
             sign_in(page, ACCESS_KEY, SECRET_KEY)
-            page.goto("/console/buckets")
+            page.goto("/console/")
             page.get_by_role("button", name="New bucket").click()
+            page.locator("option").filter(has_text="5 copies").wait_for(state="attached")
             page.get_by_label("Name", exact=True).fill("trial")
             page.get_by_role("button", name="Create").click()
             page.get_by_role("link", name="trial", exact=True).click()
@@ -422,6 +426,16 @@ def an_object(opened):
             page.goto("/console/buckets/photos/object?key=sea%2Fnotes.json")
             page.get_by_text('"Laminaria"').wait_for()
             opened.assert_no_complaints()
+    with check("short text is shown as text whatever its type, and other bytes are not"):
+        objects.put("photos", "raw/greeting", "grüß dich".encode(), "application/x-www-form-urlencoded")
+        objects.put("photos", "raw/noise", bytes(range(256)), "application/octet-stream")
+        with opened.page(URL) as page:
+            sign_in(page, ACCESS_KEY, SECRET_KEY)
+            page.goto("/console/buckets/photos/object?key=raw%2Fgreeting")
+            page.locator(".preview pre").filter(has_text="grüß dich").wait_for()
+            picture(page, "text-wide-light")
+            page.goto("/console/buckets/photos/object?key=raw%2Fnoise")
+            page.get_by_text("no preview").wait_for()
     with check("a sound and a film play, and nothing in them runs; a document waits until somebody wants to see it"):
         with opened.page(URL) as page:
             sign_in(page, ACCESS_KEY, SECRET_KEY)
@@ -486,6 +500,14 @@ def conflicts(opened):
         page.get_by_role("link", name=f"carts/{key}").click()
         page.get_by_text("What differs").wait_for()
 
+    with check("a bucket that cannot be listed is named, and the others are still searched"):
+        with opened.page(URL) as page:
+            sign_in(page, ACCESS_KEY, SECRET_KEY)
+            page.route("**/v1/buckets/carts/objects?*", lambda route: route.fulfill(status=503, json={"message": "too few replicas"}))
+            page.goto("/console/conflicts")
+            page.get_by_text("The bucket carts was skipped: too few replicas.").wait_for()
+            page.get_by_text(re.compile(r"[1-9][\d,]* keys scanned")).wait_for()
+            opened.complaints.clear()  # The failure that was asked for.
     with check("conflicts are found and decided: one kept, once it is typed that the other goes; both kept; a merge written"):
         with opened.page(URL) as page:
             sign_in(page, ACCESS_KEY, SECRET_KEY)

@@ -5,8 +5,8 @@ import { span } from "./format.js";
 import { live, on } from "./live.js";
 
 const PAGES = [
-  ["ring", "/console/", "Ring"],
   ["buckets", "/console/buckets", "Buckets"],
+  ["ring", "/console/ring", "Ring"],
   ["nodes", "/console/nodes", "Nodes"],
   ["conflicts", "/console/conflicts", "Conflicts"],
   ["activity", "/console/activity", "Activity"],
@@ -18,9 +18,10 @@ const OF_PAGE = { objects: "buckets", object: "buckets", node: "nodes", conflict
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
 const words = h("p", {});
+const advice = h("div", { class: "small" });
 const seen = h("small", {});
 const shape = h("span", { class: "sign" });
-const sentence = h("section", { class: "sentence", "aria-label": "Health of the cluster", role: "status" }, shape, words, seen);
+const sentence = h("section", { class: "sentence", "aria-label": "Health of the cluster", role: "status" }, shape, h("div", {}, words, advice), seen);
 
 let level = "";
 
@@ -69,10 +70,13 @@ function tell() {
     show("watch", "Asking for the state of the cluster…", "");
     return;
   }
-  show(view.level, view.sentence, `as seen by ${view.node.name}`);
+  const worst = view.level !== "good" && view.findings?.[0];
+  show(view.level, view.sentence, `as seen by ${view.node.name}`, worst ? `What to do: ${worst.what_to_do}.` : "");
 }
 
-function show(now, text, by) {
+function show(now, text, by, next = "") {
+  const parts = next.split("`");
+  if (advice.textContent !== parts.join("")) put(advice, parts.map((part, at) => (at % 2 ? h("code", {}, part) : part)));
   if (words.textContent !== text) words.textContent = text;
   if (seen.textContent !== by) seen.textContent = by;
   if (level !== now) {

@@ -147,7 +147,8 @@ export function sinceOf(one) {
 /** The state of a member: a level and a word. */
 export function stateOf(one) {
   if (one.maintenance) return ["away", one.up ? "up, in maintenance" : "in maintenance"];
-  if (one.facts?.soundness === "filling") return ["watch", "restoring data"];
+  if (one.up && one.facts?.soundness === "filling") return ["watch", one.refill ? `refilling, ${one.refill.percent} %` : "refilling"];
+  if (one.up && one.disk_full) return ["watch", "disk full"];
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
   if (one.up) return ["good", "up"];
   if (one.state === "stopped") return ["alarm", "stopped"];

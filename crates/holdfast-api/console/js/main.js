@@ -24,7 +24,7 @@ async function show() {
   document.title = `${here.title} · Holdfast`;
   mark(here.page);
   if (!here.page) {
-    put(main, h("h1", {}, "This page does not exist"), h("p", {}, h("a", { href: "/console/" }, "Go to the ring")));
+    put(main, h("h1", {}, "This page does not exist"), h("p", {}, h("a", { href: "/console/" }, "Go to the buckets")));
     return;
   }
   const late = setTimeout(() => put(main, skeleton()), 80);

@@ -30,7 +30,9 @@ export function preview(bucket, key, version, { sibling, signal } = {}) {
   const frame = h("div", { class: "preview" });
   const cannot = () => put(frame, h("p", { class: "dim" }, "This object cannot be shown. ",
     h("a", { href: previewOf(bucket, key, { sibling, download: true }), download: "" }, "Download it")));
-  const on = { error: cannot };
+  const textOr = (otherwise) => isText(bucket, key, version, { sibling, signal })
+    .then(async (is) => (is ? put(frame, await text(bucket, key, version, { sibling, signal })) : otherwise())).catch(cannot);
+  const on = { error: () => textOr(cannot) };
   if (version.size === 0) put(frame, h("p", { class: "dim" }, "The object is empty."));
   else if (IMAGE.test(type)) put(frame, h("img", { src: path, alt: `Preview of ${key}`, on }));
   else if (SOUND.test(type)) put(frame, h("audio", { src: path, controls: true, preload: "metadata", "aria-label": key, on }));
@@ -41,8 +43,7 @@ export function preview(bucket, key, version, { sibling, signal } = {}) {
     put(frame, h("div", { class: "asks" }, h("p", {}, "Your browser's viewer may run scripts in this document. They cannot access the console, but may open dialogs: enter nothing there."),
       h("button", { type: "button", on: { click: show } }, "Show the document")));
   }
-  else if (TEXT.test(type)) text(bucket, key, version, { sibling, signal }).then((shown) => put(frame, shown)).catch(cannot);
-  else put(frame, h("p", { class: "dim" }, `${type || "Unknown type"}: no preview.`));
+  else textOr(() => put(frame, h("p", { class: "dim" }, `${type || "Unknown type"}: no preview.`)));
   return frame;
 }
 
@@ -53,8 +54,12 @@ export async function readText(bucket, key, version, { sibling, signal, max = TE
   return new TextDecoder().decode(await answer.arrayBuffer());
 }
 
-/** Whether a version is text. */
-export const isText = (version, key) => TEXT.test(typeOf(version, key));
+/** Whether a version is text: by its type, or because it is short and is UTF-8 without control characters. */
+export async function isText(bucket, key, version, options) {
+  if (TEXT.test(typeOf(version, key))) return true;
+  return version.size <= TEXT_MAX && !/[\0-\x08\x0e-\x1a\x1c-\x1f\ufffd]/.test(await readText(bucket, key, version, options));
+}
+
 export const isImage = (version, key) => IMAGE.test(typeOf(version, key));
 
 async function text(bucket, key, version, options) {

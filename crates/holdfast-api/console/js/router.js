@@ -1,8 +1,8 @@
 // Maps URLs to pages, so that pages can be linked and reloaded, and the browser's back button works.
 
 const ROUTES = [
-  [/^\/console\/?$/, "ring", "Ring"],
-  [/^\/console\/buckets\/?$/, "buckets", "Buckets"],
+  [/^\/console\/ring\/?$/, "ring", "Ring"],
+  [/^\/console(?:\/buckets)?\/?$/, "buckets", "Buckets"],
   [/^\/console\/buckets\/([^/]+)\/object$/, "object", "Object"],
   [/^\/console\/buckets\/([^/]+)\/?$/, "objects", "Objects"],
   [/^\/console\/nodes\/?$/, "nodes", "Nodes"],

@@ -3,13 +3,14 @@
 import { get, send } from "../api.js";
 import { command, confirm, empty, h, put, table } from "../dom.js";
 import { bytes, count, when } from "../format.js";
+import { live, on } from "../live.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { paths } from "../router.js";
 
 export async function show(main, { query, signal }) {
   const list = h("div");
   const asked = h("div");
-  const form = newBucket(() => load());
+  const form = newBucket(() => load(), signal);
   form.hidden = !query.has("new");
   put(main, h("div", { class: "head" }, h("h1", {}, "Buckets"),
     h("button", { type: "button", class: "push main", on: { click: () => {
@@ -57,10 +58,19 @@ export async function show(main, { query, signal }) {
   await load();
 }
 
-function newBucket(done) {
+function newBucket(done, signal) {
   const name = h("input", { required: true, pattern: "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]", placeholder: "photos", spellcheck: "false", autocapitalize: "none" });
   const choice = (options, value) => h("select", {}, options.map(([key, title]) => h("option", { value: key, selected: key === value }, title)));
-  const n = choice([["1", "1 copy"], ["2", "2 copies"], ["3", "3 copies"], ["4", "4 copies"], ["5", "5 copies"]], "3");
+  const n = h("select");
+  // A node stores at most one copy. A gateway does not know how many nodes there are.
+  const offer = () => {
+    const most = live.view?.role === "node" ? Math.min(live.view.members.length, 9) : 3;
+    if (n.length === most) return;
+    put(n, Array.from({ length: most }, (_, at) => h("option", { value: at + 1 }, at ? `${at + 1} copies` : "1 copy")));
+    n.value = Math.min(most, 3);
+  };
+  on("view", offer, signal);
+  offer();
   const conflict = choice([["newest", "the newest wins"], ["siblings", "keep all, I decide"]], "newest");
   const wrong = h("div");
   const form = h("form", { class: "sheet stack new", on: { submit: async (event) => {
@@ -68,8 +78,8 @@ function newBucket(done) {
     const copies = Number(n.value);
     const majority = Math.floor(copies / 2) + 1;
     try {
-      await send("POST", "/v1/buckets", { name: name.value, n: copies, r: majority, w: majority, conflict: conflict.value });
-      say(`Created the bucket ${name.value}.`);
+      const { warning } = await send("POST", "/v1/buckets", { name: name.value, n: copies, r: majority, w: majority, conflict: conflict.value });
+      say(`Created the bucket ${name.value}. ${warning ?? ""}`);
       name.value = "";
       form.hidden = true;
       put(wrong);

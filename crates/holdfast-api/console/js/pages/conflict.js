@@ -16,6 +16,12 @@ const BODY_MAX = 256 << 20;
 const DIFF_MAX = 64 << 10;
 const LINES_MAX = 2000;
 
+/** The text of a version, or null if it is long or no text. */
+async function shortText(name, key, one, signal) {
+  const options = { sibling: one.dot, signal };
+  return one.size <= DIFF_MAX && await isText(name, key, one, options) ? readText(name, key, one, options) : null;
+}
+
 export async function show(main, { name, query, signal }) {
   const key = query.get("key") || "";
   const known = await get(at(name, "meta", key), {}, signal);
@@ -87,8 +93,9 @@ export async function show(main, { name, query, signal }) {
         h("p", { class: "dim" }, `Saves them as ${values.map((_, index) => numbered(leaf(key), index + 1)).join(", ")}, and deletes ${leaf(key)}. Numbers that are taken are skipped.`),
         h("button", { type: "button", on: { click: keepAll } }, `Keep ${counted(values.length, "version")}`)),
       merge(values, write, decided, key, name, signal)));
-  if (values.length === 2 && values.every((one) => isText(one, key) && one.size <= DIFF_MAX)) {
-    const texts = await Promise.all(values.map((one) => readText(name, key, one, { sibling: one.dot, signal })));
+  if (values.length === 2) {
+    const texts = await Promise.all(values.map((one) => shortText(name, key, one, signal)));
+    if (texts.includes(null)) return;
     const lines = texts.map((text) => text.split("\n"));
     if (lines.every((some) => some.length <= LINES_MAX)) {
       compared.hidden = false;
@@ -125,9 +132,7 @@ function merge(values, write, decided, key, name, signal) {
   const file = h("input", { type: "file", "aria-label": "A file to write instead of the text" });
   const wrong = h("p", { role: "alert" });
   const [newest] = values;
-  if (newest && isText(newest, key) && newest.size <= DIFF_MAX) {
-    readText(name, key, newest, { sibling: newest.dot, signal }).then((begin) => { text.value ||= begin; }).catch(() => {});
-  }
+  if (newest) shortText(name, key, newest, signal).then((begin) => { text.value ||= begin ?? ""; }).catch(() => {});
   return h("form", { class: "sheet stack", on: { submit: async (event) => {
     event.preventDefault();
     const [chosen] = file.files;

@@ -14,10 +14,11 @@ const LOOK_MAX = 5000;
 export async function show(main, { signal }) {
   const found = new Map();
   const list = h("div", { class: "sheet" });
+  const skipped = h("div", { class: "stack" });
   const status = h("p", { class: "dim", role: "status" });
   put(main, h("div", { class: "head" }, h("h1", {}, "Conflicts"),
     h("p", { class: "lead" }, "Keys that several clients wrote at the same time, without having seen the other writes. All versions were kept: decide which one stays.")),
-  h("div", { class: "stack" }, list, status));
+  h("div", { class: "stack" }, list, status, skipped));
 
   const { buckets } = await get("/v1/buckets", {}, signal);
   // Start with buckets that keep all versions.
@@ -31,6 +32,8 @@ export async function show(main, { signal }) {
         [...found.values()].map(({ bucket, one }) => [
           h("a", { class: "break", href: paths.conflict(bucket, one.key) }, `${bucket}/${one.key}`), count(one.siblings), bytes(one.size), when(one.modified),
         ])));
+    } else if (isOver && skipped.firstChild) {
+      put(list, empty("No concurrent versions in the buckets that could be read."));
     } else if (isOver) {
       put(list, buckets.some((one) => one.conflict === "siblings")
         ? empty("No key has concurrent versions.")
@@ -44,7 +47,11 @@ export async function show(main, { signal }) {
     for (const { name } of buckets) {
       let after = "";
       do {
-        const page = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`, { after, limit: 1000 }, signal);
+        const page = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`, { after, limit: 1000 }, signal).catch((problem) => {
+          if (problem.name === "AbortError") throw problem;
+          skipped.append(h("p", {}, `The bucket ${name} was skipped: ${problem.message}.`));
+          return { objects: [] };
+        });
         looked += page.objects.length;
         budget -= page.objects.length;
         for (const one of page.objects) if (one.siblings > 1) found.set(`${name}/${one.key}`, { bucket: name, one });

@@ -98,6 +98,7 @@ function aboutOf(one) {
   const ahead = one.self ? (live.view.clock_off_ms ?? 0) : one.clock_ahead_ms;
   return facts([
     ["Id", h("code", {}, one.id)],
+    ["Version", one.version],
     ["Zone", one.zone],
     ["Node address", h("code", {}, one.address)],
     ["S3", h("code", {}, one.s3)],
@@ -105,12 +106,12 @@ function aboutOf(one) {
     ["Up for", stats && span(stats.uptime_s)],
     ["Starts", told && count(told.boot)],
     ["Disk", disk],
-    ["Offers to store", bytes(one.capacity_bytes)],
+    ["Capacity", bytes(one.capacity_bytes)],
     ["Clock", ahead === null ? "unknown" : `${count(Math.abs(ahead))} ms ${ahead < 0 ? "behind" : "ahead"}`],
     ["Refused by overload", stats && count(stats.refused)],
     ["Queued for slow members", stats && count(stats.for_slow_members)],
-    ["Data on its disk", told && { sound: "trusted", unvouched: "not yet confirmed by others", filling: "being restored" }[told.soundness]],
-    ["Last scrub", scrub && (scrub.running ? "running" : scrub.ended_ms ? when(scrub.ended_ms) : "none since its start")],
+    ["Data complete", told && { sound: "yes", unvouched: "not yet confirmed by others", filling: "no, being copied back" }[told.soundness]],
+    ["Last full disk check", scrub && (scrub.running ? "running" : scrub.ended_ms ? when(scrub.ended_ms) : "none since its start")],
     ["Damaged copies found", scrub && count(scrub.damaged)],
     ["Repaired since start", own && `${count(own.records_repaired)} records, ${count(own.chunks_repaired)} chunks`],
     ["Possibly lost writes", own?.copies_lost ? `${counted(own.copies_lost, "record")}, see Activity` : null],

@@ -111,7 +111,7 @@ function replicas(known) {
   return [table("Replicas", [["Node"], ["State"], ["Role"], ["Holds"], ["Clock"]], rows), stands,
     scrub && h("p", { class: "dim small" }, scrub.ended_ms
       ? `${live.view.node.name} last checked its whole disk ${when(scrub.ended_ms)}.`
-      : `${live.view.node.name} has not checked its whole disk since it started. It does so every 30 days, and in a repair.`)];
+      : "Next full disk check: within 30 days, by default.")];
 }
 
 function merged(clocks) {

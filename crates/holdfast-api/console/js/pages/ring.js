@@ -33,7 +33,7 @@ export async function show(main, { query, signal }) {
       const search = new URLSearchParams(location.search);
       if (kind === "table") search.set("as", "table");
       else search.delete("as");
-      go(`/console/${search.size ? `?${search}` : ""}`, { replace: true, quiet: true });
+      go(`/console/ring${search.size ? `?${search}` : ""}`, { replace: true, quiet: true });
       choose(kind);
     } } }, kind === "ring" ? "Ring" : "Table")));
 
