@@ -41,7 +41,7 @@ pub(crate) struct ProblemJson {
     #[schema(example = "too few replicas can be reached: 1 of 2 needed")]
     message: String,
     /// What to do about it
-    #[schema(example = "check with GET /v1/cluster which nodes are down, and try again")]
+    #[schema(example = "check with GET /v1/cluster which nodes are down or full, and try again")]
     what_to_do: &'static str,
     /// Whether state changed. Null if that is unknown: the write may still take effect
     state_changed: Option<bool>,
@@ -61,7 +61,7 @@ pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
 
 const TRY_AGAIN: &str = "try again with the same request id, so that the write is applied once";
 const SEND_AGAIN: &str = "send it again; nothing was stored";
-const SEE_NODES: &str = "check with GET /v1/cluster which nodes are down, and try again";
+const SEE_NODES: &str = "check with GET /v1/cluster which nodes are down or full, and try again";
 
 impl Problem {
     /// A failure that changed nothing.

@@ -42,6 +42,8 @@ pub struct StoreFailure {
     pub cause: String,
     /// The next start would fail in the same way until somebody has repaired the cause.
     pub comes_again: bool,
+    /// The disk is full, or was in this run. A start may succeed once there is room.
+    pub is_disk_full: bool,
 }
 
 impl StoreFailure {
@@ -51,6 +53,7 @@ impl StoreFailure {
             doing,
             cause: cause.to_string(),
             comes_again: false,
+            is_disk_full: false,
         }
     }
 

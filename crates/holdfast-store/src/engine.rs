@@ -29,7 +29,7 @@ use crate::loss::LossMarker;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::rows::{KeyspaceId, RowStore};
-use crate::space::{DiskBytes, FreeSpace};
+use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
 
 /// The durable state of a node. Clones share it.
@@ -38,6 +38,7 @@ pub struct Engine {
     // Dropped first, so that the threads end before what they use.
     threads: Arc<Threads>,
     shared: Arc<Shared>,
+    is_deleting: bool,
 }
 
 struct Shared {
@@ -74,6 +75,7 @@ impl Engine {
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
         let disk = Disk::new(options);
         let mut data_dir = DataDir::open(&disk, directory)?;
+        let ballast = options.ballast.then(|| open_ballast(directory));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let loss = Arc::new(loss);
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
@@ -93,8 +95,13 @@ impl Engine {
             options.reserve_bytes,
             Box::new(move || merging.merge_bytes_max()),
         );
-        let space = Arc::new(space);
-        let syncer = Arc::new(Syncer::new(options, Arc::clone(&loss), Arc::clone(&completions)));
+        let space = Arc::new(space.with_ballast(ballast));
+        let syncer = Arc::new(Syncer::new(
+            options,
+            Arc::clone(&space),
+            Arc::clone(&loss),
+            Arc::clone(&completions),
+        ));
         let appender = Arc::new(ChunkAppender::new(
             options,
             Arc::clone(&files),
@@ -126,6 +133,7 @@ impl Engine {
         Ok(Self {
             threads: Arc::new(threads),
             shared,
+            is_deleting: false,
         })
     }
 
@@ -151,6 +159,11 @@ impl Engine {
             rows: Arc::clone(&self.shared.rows),
             space: Arc::clone(&self.shared.space),
         }
+    }
+
+    /// Says whether the next calls serve a deletion, which may use the second half of the reserve.
+    pub const fn set_deleting(&mut self, is_deleting: bool) {
+        self.is_deleting = is_deleting;
     }
 
     /// Counters since the store was opened.
@@ -254,7 +267,11 @@ impl Storage for Engine {
     }
 
     fn is_exhausted(&self) -> bool {
-        self.shared.space.is_exhausted()
+        if self.is_deleting {
+            self.shared.space.refuses_deletions()
+        } else {
+            self.shared.space.is_exhausted()
+        }
     }
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {

@@ -10,6 +10,7 @@
 //! immutable chunks.
 #![forbid(unsafe_code)]
 
+mod ballast;
 mod chunks;
 mod completions;
 mod data_dir;

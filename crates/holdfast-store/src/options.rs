@@ -8,6 +8,8 @@ pub struct Options {
     /// Bytes of the disk that new data must leave free, because deletes, compaction and repair need
     /// room before they free any. `None`: 512 MiB or 1 % of the disk, whichever is more.
     pub reserve_bytes: Option<u64>,
+    /// Keeps a file of up to 32 MiB, which makes room for deletions when the disk is full.
+    pub ballast: bool,
     /// Size at which a segment is sealed. 256 MiB mean few files on a full disk, and a short scan
     /// after a crash, which reads at most one of them.
     pub segment_bytes_max: u64,
@@ -45,6 +47,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             reserve_bytes: None,
+            ballast: false,
             segment_bytes_max: 256 << 20,
             block_cache_bytes: 8 << 20,
             memtable_bytes_max: 16 << 20,

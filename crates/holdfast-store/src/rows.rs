@@ -347,6 +347,7 @@ fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
             doing: "merging tables of rows",
             cause: "the log has the reason of `lsm_tree` or `fjall`".to_owned(),
             comes_again: true,
+            is_disk_full: false,
         },
         error => StoreFailure::once(doing, error),
     }

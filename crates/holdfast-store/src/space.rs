@@ -2,17 +2,21 @@
 //!
 //! A reserve stays free, so that deletes, merges and the journal never meet a full disk, because an
 //! engine that cannot write its journal or merge its tables must stop. The first half of the
-//! reserve is closed to clients, the second half to other nodes, too.
+//! reserve is closed to clients, the second half to other nodes, too. Deletions may use nearly all.
 //!
 //! `statvfs` is called at most once a second, earlier if much was written, and never while nothing
 //! is written.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use tracing::{info, warn};
 
+use crate::ballast::Ballast;
+
+/// Below this, deletions are refused as well, because the journal must never meet a full disk.
+const DELETION_BYTES_MIN: u64 = 1 << 20;
 /// Not on small disks.
 const RESERVE_BYTES_MIN: u64 = 512 << 20;
 /// How long a result of `statvfs` is used.
@@ -26,6 +30,13 @@ pub struct DiskBytes {
 }
 
 impl DiskBytes {
+    fn of(path: &Path) -> Option<Self> {
+        let disk = rustix::fs::statvfs(path).ok()?;
+        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
+        let used = total.saturating_sub(disk.f_bavail.saturating_mul(disk.f_frsize));
+        Some(Self { used, total })
+    }
+
     #[must_use]
     pub const fn free(self) -> u64 {
         self.total.saturating_sub(self.used)
@@ -52,6 +63,10 @@ pub(crate) struct FreeSpace {
     asked_ms: AtomicU64,
     full: AtomicBool,
     exhausted: AtomicBool,
+    refuses_deletions: AtomicBool,
+    /// The disk was full at some time in this run.
+    was_full: AtomicBool,
+    ballast: Option<Ballast>,
     /// Bytes written since then.
     written: AtomicU64,
 }
@@ -66,8 +81,26 @@ impl FreeSpace {
             asked_ms: AtomicU64::new(0),
             full: AtomicBool::new(false),
             exhausted: AtomicBool::new(false),
+            refuses_deletions: AtomicBool::new(false),
+            was_full: AtomicBool::new(false),
+            ballast: None,
             written: AtomicU64::new(0),
         }
+    }
+
+    pub(crate) fn with_ballast(self, ballast: Option<Ballast>) -> Self {
+        Self { ballast, ..self }
+    }
+
+    pub(crate) fn refuses_deletions(&self) -> bool {
+        self.is_exhausted() && self.refuses_deletions.load(Ordering::Relaxed)
+    }
+
+    /// Whether lack of space may be why the store failed. fjall reports a failed merge only at the
+    /// next write and without its cause, and by then there may be room again.
+    pub(crate) fn may_explain_failure(&self) -> bool {
+        self.ask();
+        self.was_full.load(Ordering::Relaxed)
     }
 
     /// Whether the disk has only its reserve left.
@@ -95,13 +128,7 @@ impl FreeSpace {
 
     /// Calls `statvfs`. `None`: it failed.
     pub(crate) fn disk_bytes(&self) -> Option<DiskBytes> {
-        let disk = rustix::fs::statvfs(&self.path).ok()?;
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        Some(DiskBytes {
-            used: total.saturating_sub(free),
-            total,
-        })
+        DiskBytes::of(&self.path)
     }
 
     /// Counts written bytes, so that a fast writer cannot use up the reserve within a second.
@@ -115,6 +142,9 @@ impl FreeSpace {
                 let total = disk.f_blocks.saturating_mul(disk.f_frsize);
                 let free = disk.f_bavail.saturating_mul(disk.f_frsize);
                 let reserve = self.reserve_bytes.unwrap_or_else(|| default_reserve_bytes(total));
+                let free = free + self.ballast.as_ref().map_or(0, |ballast| ballast.adjust(free, reserve));
+                self.refuses_deletions
+                    .store(free < DELETION_BYTES_MIN, Ordering::Relaxed);
                 // Only clients must leave the room that merges need. Deletes must continue, or
                 // nothing would ever free space.
                 let for_merges = self.reserve_bytes.map_or_else(&self.merge_bytes_max, |_| 0);
@@ -126,6 +156,7 @@ impl FreeSpace {
                 (false, false)
             }
         };
+        self.was_full.fetch_or(full, Ordering::Relaxed);
         if self.exhausted.swap(exhausted, Ordering::Relaxed) != exhausted && exhausted {
             warn!(path = %self.path.display(), "less than half of the reserve of free disk space is left: writes from other nodes are refused, too");
         }
@@ -137,6 +168,16 @@ impl FreeSpace {
             }
         }
     }
+}
+
+/// The ballast of the store in this directory. If the disk is full, the file is removed at once,
+/// because opening the store needs room.
+pub(crate) fn open_ballast(directory: &Path) -> Ballast {
+    let ballast = Ballast(directory.join("BALLAST"));
+    if let Some(disk) = DiskBytes::of(directory) {
+        ballast.adjust(disk.free(), default_reserve_bytes(disk.total));
+    }
+    ballast
 }
 
 /// 512 MiB or 1 % of the disk, whichever is more. On disks below 5 GiB a tenth, or nothing would

@@ -21,6 +21,7 @@ use crate::journal::Journal;
 use crate::loss::LossMarker;
 use crate::options::Options;
 use crate::rows::RowStore;
+use crate::space::FreeSpace;
 
 #[derive(Debug, Default)]
 struct SyncState {
@@ -75,12 +76,18 @@ pub(crate) struct Syncer {
     syncs: AtomicU64,
     idle_flush_after: Duration,
     on_idle: fn(),
+    space: Arc<FreeSpace>,
     loss: Arc<LossMarker>,
     completions: Arc<dyn Completions>,
 }
 
 impl Syncer {
-    pub(crate) fn new(options: &Options, loss: Arc<LossMarker>, completions: Arc<dyn Completions>) -> Self {
+    pub(crate) fn new(
+        options: &Options,
+        space: Arc<FreeSpace>,
+        loss: Arc<LossMarker>,
+        completions: Arc<dyn Completions>,
+    ) -> Self {
         Self {
             state: Mutex::default(),
             wake: Condvar::new(),
@@ -88,6 +95,7 @@ impl Syncer {
             syncs: AtomicU64::new(0),
             idle_flush_after: options.idle_flush_after,
             on_idle: options.on_idle,
+            space,
             loss,
             completions,
         }
@@ -147,6 +155,8 @@ impl Syncer {
                     }
                     Err(failure) => self.fail(failure),
                 },
+                // These only release memory, and would stop the store if the disk had no room.
+                Task::Flush | Task::Release if self.space.is_exhausted() => {}
                 Task::Flush => match rows.flush_idle() {
                     Ok(true) => self.state().idle = Idle::Release,
                     Ok(false) => {}
@@ -158,7 +168,8 @@ impl Syncer {
                     }
                     (self.on_idle)();
                 }
-                Task::Fail(failure) => {
+                Task::Fail(mut failure) => {
+                    failure.is_disk_full = self.space.may_explain_failure();
                     // First the report: writing to a disk that fails may block for ever.
                     self.completions.failed(failure);
                     return self.loss.set();

@@ -37,6 +37,16 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Whether the start may succeed once the disk has room.
+    #[must_use]
+    pub const fn is_disk_full(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(holdfast_store::OpenError::DiskFull { .. })
+                | Self::Sync(StoreFailure { is_disk_full: true, .. })
+        )
+    }
+
     /// What the operator should do about it.
     #[must_use]
     pub fn advice(&self) -> String {

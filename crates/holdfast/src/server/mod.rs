@@ -27,7 +27,7 @@ use holdfast_api::server::NodeServer;
 use holdfast_node::founding::{RegisteredWith, resume_registrar};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StopReason};
-use holdfast_store::Options;
+use holdfast_store::{Options, StoreFailure};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -71,6 +71,8 @@ enum NodeEnd {
     OldCopy,
     /// The clock was far ahead (rule S4).
     ClockWasAhead,
+    /// The store failed, probably for lack of space.
+    DiskFull(StoreFailure),
 }
 
 async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterStop, Failure> {
@@ -95,7 +97,11 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
         }
     };
     let (end_sender, mut end) = watch::channel(None);
-    let node = start_node(&config, limits, &data_dir, identity, listener, end_sender).await?;
+    let node_config = runtime_config(&config, limits, &data_dir, identity, end_sender)?;
+    let node = match RunningNode::start(node_config, listener).await {
+        Err(error) if error.is_disk_full() => return Ok(pause_for_room(error, &mut signals).await),
+        started => started?,
+    };
     let served = tokio::select! {
         () = node.wait_until_confirmed() => serve(&config, limits, &data_dir, &node, &mut signals, end).await,
         _ = end.changed() => stop_reason(&end),
@@ -103,17 +109,19 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
     };
     let stopped = node.stop().await;
     let reason = served?;
-    stopped.map_err(|error| {
+    let stopped = stopped.map_err(|error| {
         Failure::new(
             format!("the node stopped, but its last sync failed: {error}"),
             "check the disk; no acknowledged write is lost",
         )
         .changes(Changes::Unknown)
-    })?;
+    });
     let next = match reason {
-        NodeEnd::Requested => AfterStop::Exit,
-        NodeEnd::ClockWasAhead => AfterStop::Restart,
+        NodeEnd::DiskFull(failure) => return Ok(pause_for_room(failure, &mut signals).await),
+        NodeEnd::Requested => stopped.map(|()| AfterStop::Exit)?,
+        NodeEnd::ClockWasAhead => stopped.map(|()| AfterStop::Restart)?,
         NodeEnd::OldCopy => {
+            stopped?;
             let old_copy = data_dir.put_store_aside()?;
             error!(
                 old_copy = %old_copy.display(),
@@ -127,23 +135,33 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
     Ok(next)
 }
 
-async fn start_node(
+/// A node on a full disk tries again by itself, because a supervisor would give up on it.
+async fn pause_for_room(cause: impl std::fmt::Display, signals: &mut Signals) -> AfterStop {
+    const PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
+    error!(%cause, "the disk is full: this node restarts until it has room. Free some space on the disk");
+    tokio::select! {
+        () = tokio::time::sleep(PAUSE) => AfterStop::Restart,
+        () = signals.stop_requested() => AfterStop::Exit,
+    }
+}
+
+fn runtime_config(
     config: &ServerConfig,
     limits: ClientLimits,
     data_dir: &DataDir,
     identity: NodeIdentity,
-    listener: NodeListener,
     end: watch::Sender<Option<StopReason>>,
-) -> Result<RunningNode, Failure> {
+) -> Result<RuntimeConfig, Failure> {
     let registration_handler = resume_registrar(data_dir.path(), admission::secret_for_late_joiners(config).as_ref())
         .map_err(bootstrap::founding_failure)?;
-    let node_config = RuntimeConfig {
+    Ok(RuntimeConfig {
         data: data_dir.path().to_owned(),
         addresses: bootstrap::moved_addresses(&identity, config),
         identity,
         store: Options {
             unsafe_no_sync: config.unsafe_no_sync,
             on_idle: allocator::release,
+            ballast: true,
             ..Options::default()
         },
         gc: config.forgetting,
@@ -158,8 +176,7 @@ async fn start_node(
             let _ = end.send(Some(why));
         }),
         on_idle: Box::new(allocator::release_all),
-    };
-    Ok(RunningNode::start(node_config, listener).await?)
+    })
 }
 
 /// Serves clients until the node must stop.
@@ -222,6 +239,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
             "the core of this node panicked, which is a bug",
             "start this node again, and report the bug with the log",
         )),
+        Some(StopReason::StoreFailed(error)) if error.is_disk_full => Ok(NodeEnd::DiskFull(error)),
         Some(StopReason::StoreFailed(error)) => {
             // Supervisors do not restart a process that ends with this exit code (deploy/).
             let exit = if error.comes_again { Exit::Usage } else { Exit::Failed };

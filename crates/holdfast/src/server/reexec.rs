@@ -1,5 +1,5 @@
-//! Restarts this program in the same process, when its store was set aside (rule S1) or its clock
-//! was far ahead (rule S4).
+//! Restarts this program in the same process, when its store was set aside (rule S1), its clock was
+//! far ahead (rule S4), or its disk was full.
 //!
 //! A new program image surely drops every connection, thread and open file of the old store, and
 //! the supervisor of the process does not see it end.
