@@ -99,8 +99,7 @@ impl FreeSpace {
     /// Whether lack of space may be why the store failed. fjall reports a failed merge only at the
     /// next write and without its cause, and by then there may be room again.
     pub(crate) fn may_explain_failure(&self) -> bool {
-        self.ask();
-        self.was_full.load(Ordering::Relaxed)
+        self.was_full.load(Ordering::Relaxed) || self.disk_bytes().is_some_and(DiskBytes::has_only_reserve)
     }
 
     /// Whether the disk has only its reserve left.
@@ -136,7 +135,8 @@ impl FreeSpace {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    fn ask(&self) {
+    /// Looks at the disk now, and removes or creates the ballast.
+    pub(crate) fn ask(&self) {
         let (full, exhausted) = match rustix::fs::statvfs(&self.path) {
             Ok(disk) => {
                 let total = disk.f_blocks.saturating_mul(disk.f_frsize);

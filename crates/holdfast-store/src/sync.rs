@@ -172,6 +172,8 @@ impl Syncer {
                     failure.is_disk_full = self.space.may_explain_failure();
                     // First the report: writing to a disk that fails may block for ever.
                     self.completions.failed(failure);
+                    // On a full disk the marker may need the room of the ballast.
+                    self.space.ask();
                     return self.loss.set();
                 }
                 Task::End => return,
