@@ -109,7 +109,9 @@ impl ClusterHealth<'_> {
                 1 => "The one node is up.".to_owned(),
                 count => format!("All {count} nodes up."),
             };
-            if findings.is_empty() {
+            let is_about_space =
+                |finding: &HealthFinding| matches!(finding.kind, FindingKind::DiskLow | FindingKind::SpaceHeld);
+            if findings.iter().all(is_about_space) {
                 text.push_str(" No write waits for a node, and no damage is known.");
             }
             text

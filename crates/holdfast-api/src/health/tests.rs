@@ -158,7 +158,7 @@ fn a_full_disk_costs_a_copy() {
     story.says(
         Warning,
         Ok,
-        "Less than 10 % of the disk is free on node-2. All 3 nodes up.",
+        &format!("Less than 10 % of the disk is free on node-2. {WELL}"),
     );
     story.report(2).is_full = true;
     story.says(

@@ -33,7 +33,9 @@ const LISTED_MAX: usize = 4;
 
 /// `a`, `a and b`, `a, b, c and d`, `a, b, c and 7 others`.
 pub(super) fn join_names(names: &[&str]) -> String {
-    match names {
+    let mut names = names.to_vec();
+    names.sort_unstable();
+    match names.as_slice() {
         [] => String::new(),
         [one] => (*one).to_owned(),
         [some @ .., last] if names.len() <= LISTED_MAX => format!("{} and {last}", some.join(", ")),
