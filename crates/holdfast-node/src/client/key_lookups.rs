@@ -3,8 +3,8 @@
 //!
 //! A request names its access key before anything is known about the client, and anybody can make
 //! up ids. So unknown ids are read a few at a time, and keys that were valid before never wait for
-//! them. A missing key is remembered for a moment. That hides no new key: ids are random, so nobody
-//! can have asked for one before it was made.
+//! them. A missing key is remembered for a moment. That can delay a new key only if an operator
+//! chose its id: nobody can have asked for a random id before it was made.
 //!
 //! **Weak:** where no key is known yet, as in a gateway that has just started, every id is unknown.
 //! A flood of made-up ids then delays some clients.

@@ -26,7 +26,7 @@ use crate::runtime::{RootKey, random_u128};
 
 pub use bodies::ChunkedWriter;
 pub use body_reader::{BodyReader, LocalChunks};
-pub use registry::{CreateBucket, CreateBucketOutcome, DeleteBucketFault};
+pub use registry::{CreateBucket, CreateBucketOutcome, DeleteBucketFault, is_valid_key_id};
 
 /// Carries out requests: a node's core, or a gateway that forwards them.
 #[async_trait]
@@ -45,6 +45,12 @@ pub trait RequestHandler: Send + Sync + 'static {
         let registry = self.registry();
         let key = registry.access_key(id);
         key.map_or(CachedKey::Unknown, |key| CachedKey::Fresh(key.clone()))
+    }
+
+    /// Whether an unknown access key id is worth a read from a majority. A member holds the whole
+    /// registry, so it only lacks keys that another member has just made.
+    fn is_worth_reading(&self, id: &str) -> bool {
+        holdfast_core::bucket::is_key_id(id)
     }
 
     /// Notes a registry entry that was read from a majority or written to one. It was current at

@@ -10,7 +10,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use holdfast_core::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Conflict, KeyState, is_key_id};
+use holdfast_core::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Conflict, KeyState};
 use holdfast_core::content::StoredBody;
 use holdfast_core::context::Context;
 use holdfast_core::ids::{NodeId, ObjectKey, RequestId, SYSTEM_BUCKET};
@@ -70,6 +70,16 @@ pub enum DeleteBucketFault {
     Write(WriteError),
 }
 
+/// Whether an access key may have this id. Operators choose some ids, and a signature separates
+/// the id from other fields with slashes.
+#[must_use]
+pub fn is_valid_key_id(id: &str) -> bool {
+    (3..=128).contains(&id.len())
+        && id
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
 impl ClusterClient {
     async fn system(&self) -> Result<BucketSettings, ReadFault> {
         let ClusterSize { members, .. } = self.inner.handler.cluster_size().await?;
@@ -111,7 +121,7 @@ impl ClusterClient {
                 Ok(Some(key))
             }
             CachedKey::Expired => lookups.known(id, read()).await,
-            CachedKey::Unknown if is_key_id(id) => lookups.unknown(id, read()).await,
+            CachedKey::Unknown if self.inner.handler.is_worth_reading(id) => lookups.unknown(id, read()).await,
             CachedKey::Unknown => Ok(None),
         }
     }
@@ -151,6 +161,43 @@ impl ClusterClient {
     pub async fn put_access_key(&self, key: AccessKey) -> Result<(), WriteError> {
         let read = self.read_entry(access_key_row_key(&key.id)).await.map_err(unread)?;
         self.write_entry(&RegistryEntry::Key(key), read).await?;
+        Ok(())
+    }
+
+    /// Writes an access key unless the cluster has ever had its id, so that a disabled or deleted
+    /// key stays so. Returns the key as the cluster has it.
+    pub async fn create_access_key_once(&self, key: AccessKey) -> Result<AccessKey, WriteError> {
+        let read = self.read_entry(access_key_row_key(&key.id)).await.map_err(unread)?;
+        if let Some(RegistryEntry::Key(stored)) = read.row.as_ref().map(|row| &row.entry) {
+            return Ok(stored.clone());
+        }
+        let key = AccessKey {
+            created_ms: unix_ms(),
+            ..key
+        };
+        self.write_entry(&RegistryEntry::Key(key.clone()), read).await?;
+        Ok(key)
+    }
+
+    /// Creates a bucket of the root key unless the cluster has ever had one of this name.
+    pub async fn create_bucket_once(&self, name: &str) -> Result<(), WriteError> {
+        if self
+            .read_entry(bucket_row_key(name))
+            .await
+            .map_err(unread)?
+            .row
+            .is_none()
+        {
+            let owner = self.inner.root.id.clone();
+            self.create_bucket(
+                name,
+                CreateBucket {
+                    owner,
+                    ..CreateBucket::default()
+                },
+            )
+            .await?;
+        }
         Ok(())
     }
 

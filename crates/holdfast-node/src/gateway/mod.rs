@@ -292,6 +292,11 @@ impl RequestHandler for Inner {
         self.cache.key(id, Instant::now())
     }
 
+    /// A gateway starts without keys, so it also lacks those whose ids an operator chose.
+    fn is_worth_reading(&self, id: &str) -> bool {
+        crate::client::is_valid_key_id(id)
+    }
+
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         self.cache.note_entry(entry, as_of);
     }

@@ -9,9 +9,11 @@ use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, TlsConnection};
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
-use super::tls::server_name;
+use super::tls::{any_member_name, server_name};
 use super::{Peer, Shared, random_u128};
+use holdfast_core::ids::NodeId;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -140,7 +142,8 @@ async fn dial(
 ) -> Result<(FrameReader, FrameWriter, Hello), WireError> {
     let dialled = async {
         let address = peer.address.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let stream = TcpStream::connect(&address).await?;
+        let found_at = peer.found_at.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let stream = TcpStream::connect(found_at.map_or(address, |at| at.to_string())).await?;
         super::accept::configure_socket(&stream)?;
         let name = server_name(peer.id, shared.config.credentials.cluster)
             .ok_or_else(|| io::Error::other("the id of the node makes no valid server name"))?;
@@ -167,6 +170,25 @@ async fn dial(
         Ok(result) => result,
         Err(_) => Err(timed_out("no greeting in time")),
     }
+}
+
+/// The member that greets at this address. The session that follows verifies the claim.
+pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<NodeId, WireError> {
+    let greeted = async {
+        let name = any_member_name(shared.config.credentials.cluster)
+            .ok_or_else(|| io::Error::other("the id of the cluster makes no valid server name"))?;
+        let stream = TcpStream::connect(address).await?;
+        let mut connection = handshake::dial(stream, shared.dialling_tls.clone(), name).await?;
+        let theirs = connection.reader.hello().await?;
+        connection
+            .writer
+            .refuse("a member only asked which node listens here; this is harmless")
+            .await;
+        Ok(theirs.node)
+    };
+    timeout(DIAL_WITHIN, greeted)
+        .await
+        .unwrap_or_else(|_| Err(timed_out("no greeting in time")))
 }
 
 fn timed_out(what: &str) -> WireError {

@@ -170,6 +170,9 @@ pub struct PeerStatus {
 struct Peer {
     id: NodeId,
     address: Mutex<String>,
+    /// Where a search has met the member. Only the next dial goes there, because the member's
+    /// own address may be a name that outlives this IP address.
+    found_at: Mutex<Option<SocketAddr>>,
     outbox: PeerOutbox,
     /// Signalled when there is a reason to dial before the backoff ends.
     redial: Notify,
@@ -254,6 +257,7 @@ impl Shared {
             let peer = Arc::new(Peer {
                 id,
                 address: Mutex::new(address),
+                found_at: Mutex::new(None),
                 outbox: PeerOutbox::new(limits.small_queue_bytes_max, limits.bulk_queue_bytes_max),
                 redial: Notify::new(),
             });
@@ -323,6 +327,16 @@ impl PeerConnections {
     /// tokio runtime.
     pub fn set_members(&self, members: Vec<PeerAddress>) {
         self.shared.set_members(members);
+    }
+
+    /// Asks which member listens at an address, and dials it there unless it is connected.
+    pub async fn look_at(&self, address: SocketAddr) -> Result<(), WireError> {
+        let id = dial::identify(&self.shared, address).await?;
+        if let Some(peer) = self.shared.peer(id).filter(|peer| !peer.outbox.is_up()) {
+            *peer.found_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+            peer.redial.notify_one();
+        }
+        Ok(())
     }
 
     /// How many gateways are connected.

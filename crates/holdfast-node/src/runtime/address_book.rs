@@ -6,8 +6,7 @@
 //! member itself announces a move, with a later timestamp than before, and the latest one counts.
 //! Every member keeps the moves on disk, because a member may have moved long ago and be down now.
 //!
-//! **Weak:** when all members move at once, none finds another. Host names help, because they are
-//! resolved anew for each dial.
+//! When all members move at once, seeds bring the first two together ([`super::member_search`]).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -17,6 +17,7 @@ mod direct_transfers;
 mod driver;
 mod events;
 mod local_chunks;
+mod member_search;
 mod membership;
 mod requests;
 mod shutdown;
@@ -26,6 +27,7 @@ mod timer;
 pub use cluster_spec::{ClusterSpec, MemberAddresses, RootKey};
 pub use config::{BODY_BYTES_MAX, GcSettings, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason};
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
+pub use member_search::NoMajority;
 pub use shutdown::StopError;
 pub use start_error::StartError;
 

@@ -84,3 +84,25 @@ async fn members_at_new_addresses_find_each_other() {
         node.stop().await.expect("stops");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_that_finds_nobody_names_the_missing_members() {
+    let scratch = TestDirectory::new();
+    let members = founded_all(&scratch, 3).await;
+    let alone = start(&members[0]).await;
+    let error = alone
+        .search_members(None, Duration::ZERO)
+        .await
+        .expect_err("it is alone");
+    let is_named = |member: &Member| {
+        error
+            .to_string()
+            .contains(&member.2.local_addr().expect("address").to_string())
+    };
+    assert_eq!(
+        members.iter().map(is_named).collect::<Vec<_>>(),
+        [false, true, true],
+        "{error}"
+    );
+    alone.stop().await.expect("stops");
+}

@@ -1,0 +1,77 @@
+//! Finds members through seeds when the known addresses lead nowhere, as after a restore on other
+//! machines.
+//!
+//! One connection is enough: both members announce their moves over it, and each then dials the
+//! members that the other knows ([`super::address_book`]).
+
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, sleep};
+
+use super::RunningNode;
+use crate::founding::{Seeds, same_address};
+
+/// The pause before each round. An ordinary start has connected before the first one.
+const ROUND_EVERY: Duration = Duration::from_secs(2);
+const SEEDS_AT_ONCE: usize = 16;
+
+/// A search ended while this node reached no majority of the members.
+#[derive(Debug)]
+pub struct NoMajority {
+    /// The known addresses of the members that are not connected.
+    missing: Vec<String>,
+    /// Why seeds led to no member.
+    seed_problems: Vec<String>,
+}
+
+impl fmt::Display for NoMajority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "this node reaches no majority of its cluster: no member answers at {}",
+            self.missing.join(", ")
+        )?;
+        self.seed_problems
+            .iter()
+            .try_for_each(|problem| write!(f, "; seed {problem}"))
+    }
+}
+
+impl std::error::Error for NoMajority {}
+
+impl RunningNode {
+    /// Looks for members at the seeds until this node is connected to a majority, or the time is up.
+    pub async fn search_members(&self, seeds: Option<&Seeds>, within: Duration) -> Result<(), NoMajority> {
+        let peers = self.inner.peers.get().expect("a running node has its connections");
+        let until = Instant::now() + within;
+        let mut seed_problems = Vec::new();
+        loop {
+            sleep(ROUND_EVERY).await;
+            let (mut reached, mut missing) = (Vec::new(), Vec::new());
+            for (id, address) in self.inner.address_book.peers() {
+                if id == self.node() || peers.is_up(id) {
+                    reached.push(address);
+                } else {
+                    missing.push(address);
+                }
+            }
+            if reached.len() > missing.len() {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                return Err(NoMajority { missing, seed_problems });
+            }
+            let Some(seeds) = seeds else { continue };
+            let (mut addresses, unresolved) = seeds.addresses("").await;
+            addresses.retain(|at| !reached.iter().any(|known| same_address(known, &at.seed)));
+            let looks = stream::iter(addresses).map(|at| async move {
+                let error = peers.look_at(at.address).await.err()?;
+                Some(format!("{at}: {error}"))
+            });
+            let failed: Vec<Option<String>> = looks.buffered(SEEDS_AT_ONCE).collect().await;
+            seed_problems = failed.into_iter().flatten().chain(unresolved).collect();
+        }
+    }
+}
