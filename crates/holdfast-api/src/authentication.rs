@@ -52,9 +52,16 @@ impl Authenticator {
     }
 
     /// Compares hashes: that takes constant time, and does not reveal the token's length.
-    pub(crate) fn is_admin_token(&self, token: &str) -> bool {
-        self.admin_token
-            .is_some_and(|hash| hash == blake3::hash(token.as_bytes()))
+    pub(crate) fn is_admin_token(&self, token: &str) -> ApiResult<bool> {
+        let hash = self.admin_token.ok_or_else(|| {
+            Problem::new(
+                StatusCode::FORBIDDEN,
+                "denied",
+                "this gateway was started without an admin token, so it accepts none",
+                "start the gateway with --admin-token, ask a node, or use an access key",
+            )
+        })?;
+        Ok(hash == blake3::hash(token.as_bytes()))
     }
 
     pub(crate) fn manages_keys(&self, principal: &str) -> bool {
@@ -98,7 +105,7 @@ impl Authenticator {
             .to_str()
             .map_err(|_| denied("the Authorization header is not text"))?;
         if let Some(token) = value.strip_prefix("Bearer ") {
-            return if self.is_admin_token(token.trim()) {
+            return if self.is_admin_token(token.trim())? {
                 let caller = Caller {
                     principal: ADMIN.to_owned(),
                     manages_keys: true,

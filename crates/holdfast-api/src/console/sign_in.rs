@@ -96,7 +96,7 @@ fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Sess
 async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Result<Option<String>, Problem> {
     if !given.admin_token.is_empty() {
         return Ok(authenticator
-            .is_admin_token(given.admin_token.trim())
+            .is_admin_token(given.admin_token.trim())?
             .then(|| "admin".to_owned()));
     }
     let key = authenticator

@@ -36,7 +36,7 @@ impl RestAuthenticator {
     }
 
     /// Whether `token` is the admin token.
-    pub(crate) fn is_admin_token(&self, token: &str) -> bool {
+    pub(crate) fn is_admin_token(&self, token: &str) -> Result<bool, Problem> {
         self.verifier.is_admin_token(token)
     }
 

@@ -55,7 +55,7 @@ use crate::console::{self, sign_in};
 use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
-use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody, TlsReloader};
+use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, TlsReloader};
 use crate::watch::ClusterWatch;
 pub(crate) use authentication::RestAuthenticator;
 pub(crate) use buckets::document;
@@ -80,6 +80,7 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-requ
 pub struct RestApp {
     router: Router<()>,
     authenticator: Arc<RestAuthenticator>,
+    s3_port: OtherPort,
     header_bytes_max: usize,
     body_idle_timeout: Duration,
 }
@@ -110,6 +111,7 @@ impl RestApp {
         Self {
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
             authenticator,
+            s3_port: OtherPort::s3(config),
             header_bytes_max: config.limits.header_bytes_max,
             body_idle_timeout: config.limits.body_idle_timeout,
         }
@@ -130,6 +132,9 @@ impl RestApp {
         );
         let preview = console::previewed(request.uri()).map(|(_, how)| how);
         let mut response = match self.prepare(request, connection, &log_entry).await {
+            Ok(request) if let Some(refusal) = self.s3_port.refuse_s3_request(&request, log_entry.request_id()) => {
+                refusal
+            }
             Ok(request) => match self.router.clone().call(request).await {
                 Ok(response) => response,
                 Err(never) => match never {},

@@ -28,7 +28,7 @@ use hyper::body::Incoming;
 use crate::clock::now_ms;
 use crate::operations::{Backend, OperationError};
 use crate::request_id;
-use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
+use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody};
 use body::DecodedBody;
 use dispatch::Call;
 use memory_budget::MemoryBudget;
@@ -38,6 +38,7 @@ pub struct S3App {
     backend: Arc<Backend>,
     endpoint: S3Endpoint,
     account: Account,
+    rest_port: OtherPort,
     documents: MemoryBudget,
     /// Anybody can send the fields of a form, so they must not compete with documents.
     form_fields: MemoryBudget,
@@ -60,6 +61,7 @@ impl S3App {
                 region: config.region.clone(),
             },
             backend,
+            rest_port: OtherPort::rest(config),
             documents: MemoryBudget::default(),
             form_fields: MemoryBudget::default(),
         }
@@ -70,6 +72,7 @@ impl S3App {
         request: Request<Incoming>,
         connection: &ConnectionInfo,
     ) -> Response<MeteredBody<Body>> {
+        let redirect = self.rest_port.redirect_browser(&request);
         let (head, body) = request.into_parts();
         let log = AccessLogEntry::open(
             "s3",
@@ -78,6 +81,9 @@ impl S3App {
             head.uri.clone(),
             connection,
         );
+        if let Some(redirect) = redirect {
+            return log.into_response(redirect);
+        }
         let held_back = head.version == http::Version::HTTP_11 && head.headers.contains_key(http::header::EXPECT);
         if held_back && body.is_end_stream() {
             // hyper sends `100 Continue` when a body is first read. It never reads an empty body,

@@ -11,6 +11,10 @@ pub struct ApiConfig {
     pub s3_addresses: Vec<SocketAddr>,
     /// Addresses for REST, gRPC, `/metrics` and `/health`.
     pub rest_addresses: Vec<SocketAddr>,
+    /// The URL at which clients reach S3. Empty: the bound port.
+    pub s3_advertise: String,
+    /// The URL at which clients reach REST. Empty: the bound port.
+    pub rest_advertise: String,
     /// Region of this cluster.
     pub region: String,
     /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
@@ -88,6 +92,8 @@ impl Default for ApiConfig {
             rest_addresses: vec![any_port(9001)],
             region: "us-east-1".to_owned(),
             base_domains: Vec::new(),
+            s3_advertise: String::new(),
+            rest_advertise: String::new(),
             admin_token: None,
             root_key_id: None,
             session_key: None,

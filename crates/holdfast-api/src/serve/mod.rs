@@ -18,6 +18,7 @@ mod request_body;
 mod request_stats;
 mod shutdown;
 mod tls;
+mod wrong_port;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,6 +36,8 @@ pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use request_stats::{RequestStats, request_stats};
 pub use shutdown::ShutdownSignal;
 pub use tls::{TlsError, TlsReloader};
+pub(crate) use wrong_port::OtherPort;
+pub use wrong_port::S3_ENDPOINT_HEADER;
 
 use crate::grpc::GrpcApp;
 use crate::operations::Backend;

@@ -1,0 +1,94 @@
+//! Shows the way to clients that mix up the two ports: S3 clients at the REST port, and browsers at
+//! the S3 port.
+
+use std::net::SocketAddr;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::{headers, response};
+use http::header::{ACCEPT, AUTHORIZATION, HOST};
+use http::uri::Authority;
+use http::{HeaderName, Method, Request};
+
+use super::ApiConfig;
+
+/// Names the S3 endpoint in a response of the REST port, because a response to HEAD has no body.
+pub const S3_ENDPOINT_HEADER: &str = "holdfast-s3-endpoint";
+
+/// The port that a client should have used.
+pub(crate) struct OtherPort {
+    advertised: String,
+    port: u16,
+    scheme: &'static str,
+}
+
+impl OtherPort {
+    pub(crate) fn s3(config: &ApiConfig) -> Self {
+        Self::new(config, &config.s3_advertise, &config.s3_addresses)
+    }
+
+    pub(crate) fn rest(config: &ApiConfig) -> Self {
+        Self::new(config, &config.rest_advertise, &config.rest_addresses)
+    }
+
+    fn new(config: &ApiConfig, advertised: &str, bound: &[SocketAddr]) -> Self {
+        Self {
+            advertised: advertised.trim_end_matches('/').to_owned(),
+            port: bound.first().map_or(0, SocketAddr::port),
+            scheme: if config.tls.is_some() { "https" } else { "http" },
+        }
+    }
+
+    /// Prefers the host by which the client came, because a container advertises a name that only
+    /// containers know. Another advertised port means a proxy or a port mapping, and is kept.
+    fn url<B>(&self, request: &Request<B>) -> String {
+        let Self {
+            advertised,
+            port,
+            scheme,
+        } = self;
+        let is_direct = advertised.is_empty() || advertised.ends_with(&format!(":{port}"));
+        match header(request, HOST).parse::<Authority>() {
+            Ok(authority) if is_direct => format!("{scheme}://{}:{port}", authority.host()),
+            _ => advertised.clone(),
+        }
+    }
+
+    /// The S3 error for a signed request that the REST port has no resource for.
+    pub(crate) fn refuse_s3_request<B>(&self, request: &Request<B>, request_id: &str) -> Option<Response> {
+        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        // Monitors may sign their requests, too. A listing of the bucket `metrics` has a query.
+        let is_monitor = ["/metrics", "/health/live", "/health/ready"].contains(&path) && query.is_empty();
+        if path.starts_with("/v1/") || is_monitor {
+            return None;
+        }
+        let is_signature = |pair: &str| pair.starts_with("X-Amz-Signature=") || pair.starts_with("AWSAccessKeyId=");
+        if !header(request, AUTHORIZATION).starts_with("AWS") && !query.split('&').any(is_signature) {
+            return None;
+        }
+        let url = self.url(request);
+        let error = InvalidRequest.because(format!(
+            "This is the port for REST and the console. Send S3 requests to {url}"
+        ));
+        let mut response = response::error(&error, path, request_id);
+        headers::set(response.headers_mut(), S3_ENDPOINT_HEADER, url);
+        let is_head = request.method() == Method::HEAD;
+        Some(response.map(|document| if is_head { Body::empty() } else { document.into() }))
+    }
+
+    /// The way to the console for a browser that opens the S3 port.
+    pub(crate) fn redirect_browser<B>(&self, request: &Request<B>) -> Option<Response> {
+        let is_browser = matches!(request.uri().path(), "/" | "/console" | "/console/")
+            && request.method() == Method::GET
+            && request.uri().query().is_none()
+            && !request.headers().contains_key(AUTHORIZATION)
+            && header(request, ACCEPT).starts_with("text/html");
+        is_browser.then(|| Redirect::temporary(&format!("{}/console/", self.url(request))).into_response())
+    }
+}
+
+fn header<B>(request: &Request<B>, name: HeaderName) -> &str {
+    let value = request.headers().get(name);
+    value.and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
