@@ -60,7 +60,7 @@ with check("a portal to buckets and files: everything that the command line does
         "mb portal\nuse portal\nbuckets\nput kelp.jpg\nput kelp.jpg 'deep/a key'\nls\nls deep/\nstat kelp.jpg\n"
         "get kelp.jpg back.jpg\nupdate newer.jpg kelp.jpg\nget kelp.jpg newer-back.jpg\nmembers\n"
     )
-    assert "portal" in said and "deep/a key" in said and "content-length" in said, said
+    assert "portal" in said and "deep/a key" in said and "\nsize  " in said, said
     assert re.search(r"held by      node-\d+, node-\d+", said) and "clock        node-" in said, said
     assert file_digest(WORK / "back.jpg") == file_digest(photo)
     assert file_digest(WORK / "newer-back.jpg") == file_digest(newer)

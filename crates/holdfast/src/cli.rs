@@ -15,8 +15,9 @@ use crate::client::list::LsArgs;
 use crate::client::object::{CatArgs, StatArgs};
 use crate::client::remove::RmArgs;
 use crate::client::repair::RepairArgs;
+use crate::client::share::ShareArgs;
 use crate::client::sync::SyncArgs;
-use crate::client::{bucket, cluster, copy, env, health, key, list, object, remove, repair, sync};
+use crate::client::{bucket, cluster, copy, env, health, key, list, object, remove, repair, share, sync};
 use crate::config::ServerArgs;
 use crate::dev::DevArgs;
 use crate::failure::Failure;
@@ -73,6 +74,7 @@ pub enum CliCommand {
     Sync(SyncArgs),
     Cat(CatArgs),
     Stat(StatArgs),
+    Share(ShareArgs),
     Rm(RmArgs),
     /// Manage access keys
     #[command(subcommand)]
@@ -98,7 +100,7 @@ pub enum CliCommand {
 pub fn run(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
-        CliCommand::Server(args) => server::run(*args),
+        CliCommand::Server(args) => server::run(*args, json),
         CliCommand::Gateway(args) => gateway::run(*args),
         CliCommand::Dev(args) => dev::run(args, json),
         CliCommand::Shell(args) => repl::run(*args, json),
@@ -116,6 +118,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Sync(args) => sync::run(args, json).await,
         CliCommand::Cat(args) => object::cat(args).await,
         CliCommand::Stat(args) => object::stat(args, json).await,
+        CliCommand::Share(args) => share::run(args, json).await,
         CliCommand::Rm(args) => remove::run(args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Bucket(command) => bucket::run(command, json).await,

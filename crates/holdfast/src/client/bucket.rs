@@ -52,9 +52,17 @@ pub enum BucketCommand {
 pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     let name = mb.uri.whole_bucket()?;
     let s3 = S3Client::from_args(&mb.s3)?;
+    // S3 answers the creation of an existing bucket like that of a new one. Any other failure of
+    // this request comes again with the next, whose response has a body that explains it.
+    let existed = s3.send(S3Request::bucket(Method::Head, name)).await.is_ok();
     s3.send(S3Request::bucket(Method::Put, name)).await?;
     let mut out = Printer::new(json);
-    out.line(format!("created hf://{name}"), || json!({ "made": name }))?;
+    let text = if existed {
+        format!("hf://{name} exists already")
+    } else {
+        format!("created hf://{name}")
+    };
+    out.line(text, || json!({ "made": name, "existed": existed }))?;
     out.finish()
 }
 

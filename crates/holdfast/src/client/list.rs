@@ -109,6 +109,9 @@ pub async fn buckets(s3: &S3Client) -> Result<Vec<(String, String)>, Failure> {
         .text()
         .await
         .map_err(|error| unreadable("the list of buckets", error))?;
+    if !text.contains("<ListAllMyBucketsResult") {
+        return Err(unreadable("the list of buckets", "it is not an S3 document"));
+    }
     let dates = elements(&text, "CreationDate");
     Ok(elements(&text, "Name")
         .zip(dates.map(|date| short_date(&date)))

@@ -29,6 +29,7 @@ pub mod repair_output;
 pub mod rest;
 pub mod s3;
 pub mod s3_response;
+pub mod share;
 pub mod sync;
 pub mod transfer;
 pub mod upload;

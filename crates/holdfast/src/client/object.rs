@@ -1,11 +1,14 @@
 //! The commands `stat` and `cat`.
 
 use clap::Args;
+use holdfast_s3::time::{iso_date, parse_http_date};
 use rusty_s3::Method;
 use serde_json::{Map, Value};
 
+use crate::byte_size::show_bytes;
 use crate::client::connection::S3Args;
 use crate::client::download::to_writer;
+use crate::client::list::short_date;
 use crate::client::print::Printer;
 use crate::client::progress::Progress;
 use crate::client::s3::{S3Client, S3Request};
@@ -41,6 +44,32 @@ const CONNECTION_HEADERS: [&str; 6] = [
     "x-amz-request-id",
 ];
 
+/// Words for headers, in the order of the output. A name that ends with `-` stands for a family.
+const LABELS: [(&str, &str); 15] = [
+    ("place", "object"),
+    ("content-length", "size"),
+    ("content-type", "type"),
+    ("last-modified", "stored"),
+    ("x-amz-meta-mtime", "file changed"),
+    ("etag", "ETag"),
+    ("x-amz-checksum-type", "checksum of"),
+    ("x-amz-checksum-", "checksum"),
+    ("x-amz-storage-class", "class"),
+    ("holdfast-siblings", "versions"),
+    ("cache-control", "caching"),
+    ("content-disposition", "download as"),
+    ("content-encoding", "encoding"),
+    ("content-language", "language"),
+    ("x-amz-meta-", "metadata"),
+];
+
+/// The index in [`LABELS`] for a header.
+fn label_index(name: &str) -> Option<usize> {
+    LABELS
+        .iter()
+        .position(|(known, _)| name == *known || (known.ends_with('-') && name.starts_with(known)))
+}
+
 /// Runs `stat`.
 pub async fn stat(stat: StatArgs, json: bool) -> Result<(), Failure> {
     let s3 = S3Client::from_args(&stat.s3)?;
@@ -61,12 +90,41 @@ pub async fn stat(stat: StatArgs, json: bool) -> Result<(), Failure> {
             .collect();
         out.line("", || Value::Object(object))?;
     } else {
-        let width = fields.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
+        fields.sort_by_key(|(name, _)| label_index(name).unwrap_or(LABELS.len()));
         for (name, value) in fields {
-            out.line(format!("{name:width$}  {value}"), || Value::Null)?;
+            out.line(describe(&name, &value), || Value::Null)?;
         }
     }
     out.finish()
+}
+
+/// One line of `stat`. A header without a label keeps its name.
+fn describe(name: &str, value: &str) -> String {
+    let (known, label) = label_index(name).map_or((name, name), |index| LABELS[index]);
+    let rest = &name[known.len()..];
+    let date = |unix_s: u64| format!("{} UTC", short_date(&iso_date(unix_s.saturating_mul(1_000))));
+    let shown = match name {
+        "content-length" => value
+            .parse()
+            .ok()
+            .map(|bytes| format!("{} ({bytes} bytes)", show_bytes(bytes))),
+        "last-modified" => parse_http_date(value).map(date),
+        "x-amz-meta-mtime" => value
+            .split('.')
+            .next()
+            .and_then(|seconds| seconds.parse::<u32>().ok())
+            .map(|seconds| date(seconds.into())),
+        "x-amz-checksum-type" => Some(
+            if value == "COMPOSITE" {
+                "each part"
+            } else {
+                "the whole object"
+            }
+            .to_owned(),
+        ),
+        _ => (!rest.is_empty()).then(|| format!("{rest}: {value}")),
+    };
+    format!("{label:12} {}", shown.as_deref().unwrap_or(value))
 }
 
 /// Runs `cat`.

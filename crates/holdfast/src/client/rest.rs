@@ -122,10 +122,14 @@ impl RestClient {
                 request = request.header("content-type", body.kind).body(body.bytes.clone());
             }
             match request.send().await {
-                Ok(response) => return Ok(response),
+                Ok(response) => return wrong_port(&response).map_or(Ok(response), Err),
                 Err(error) => {
                     let sent = !error.is_connect();
-                    let tried = std::slice::from_ref(endpoint);
+                    let tried = if sent {
+                        std::slice::from_ref(endpoint)
+                    } else {
+                        &self.endpoints
+                    };
                     last = Some(ConnectError::from(error).failure(tried, writes && sent));
                     if writes && sent {
                         break;
@@ -240,6 +244,16 @@ fn unreadable(why: &str) -> Failure {
     .changes(Changes::Unknown)
 }
 
+/// Recognises a response of the S3 port.
+pub fn wrong_port(response: &Response) -> Option<Failure> {
+    response.headers().contains_key("x-amz-request-id").then(|| {
+        Failure::new(
+            format!("{} is the port for S3, not for REST", response.url().authority()),
+            "set --rest-endpoint or HOLDFAST_REST_ENDPOINT to the REST port of a node (9001, not the S3 port)",
+        )
+    })
+}
+
 /// Explains an answer that is not a success.
 pub async fn failure_of(response: Response, what: &str, writes: bool) -> Failure {
     let status = response.status().as_u16();
@@ -270,7 +284,7 @@ fn failure_of_answer(status: u16, answer: &Value, what: &str, writes: bool) -> F
     };
     let is_about_rest = |advice: &str| {
         let code = text(answer, "error").unwrap_or_default();
-        advice.contains("/v1/") || ["unauthorized", "denied"].contains(&code)
+        advice.contains("/v1/") || (["unauthorized", "denied"].contains(&code) && !advice.contains("--admin-token"))
     };
     let node_advice = text(answer, "what_to_do").filter(|advice| !is_about_rest(advice));
     Failure::new(message, node_advice.unwrap_or(own_advice))

@@ -132,6 +132,8 @@ impl S3Client {
         let attempts = self.endpoints.len().max(ATTEMPTS_MIN);
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
+        // A node that says why it cannot serve explains more than a node that is down.
+        let mut answered = None;
         for attempt in 1.. {
             let at = self.current.load(Ordering::Relaxed) % self.endpoints.len();
             let outcome = self.send_once(&self.endpoints[at], &call).await;
@@ -141,11 +143,17 @@ impl S3Client {
                 Ok(response) if last || !is_retryable(&response) => {
                     return Err(from_response(response, &call, may_have_happened).await);
                 }
-                Ok(_) => may_have_happened |= call.writes(),
+                Ok(response) => {
+                    may_have_happened |= call.writes();
+                    answered = Some(response);
+                }
                 Err(error) => {
                     may_have_happened |= call.writes() && !error.is_unsent();
                     if last {
-                        return Err(error.failure(&self.endpoints, may_have_happened));
+                        return Err(match answered {
+                            Some(response) => from_response(response, &call, may_have_happened).await,
+                            None => error.failure(&self.endpoints, may_have_happened),
+                        });
                     }
                 }
             }

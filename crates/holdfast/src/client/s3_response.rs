@@ -3,6 +3,9 @@
 //! It also reads the few XML documents that rusty-s3 does not: errors and the list of buckets. They
 //! are flat, so finding elements by name is enough.
 
+use holdfast_api::serve::S3_ENDPOINT_HEADER;
+use holdfast_s3::time::parse_http_date;
+use jiff::Timestamp;
 use reqwest::Response;
 
 use crate::client::s3::S3Request;
@@ -11,18 +14,54 @@ use crate::failure::{Changes, Exit, Failure};
 /// Error bodies are short.
 const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
 
+/// A signature is valid for 15 minutes, and both clocks are read in whole seconds.
+const SKEW_S_MAX: u64 = 15 * 60 - 2;
+
 /// Explains a response that is not a success.
 pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_happened: bool) -> Failure {
+    if let Some(endpoint) = header(&response, S3_ENDPOINT_HEADER) {
+        return Failure::usage(
+            format!(
+                "{} is the port for REST and the console, not for S3",
+                response.url().authority()
+            ),
+            format!("set --endpoint or HOLDFAST_ENDPOINT to {endpoint}"),
+        );
+    }
+    let wrong_clock = wrong_clock(&response);
     let status = response.status().as_u16();
     let body = read_error_body(response).await;
     let code = element(&body, "Code").unwrap_or_else(|| status_code(status).to_owned());
     let message = element(&body, "Message").unwrap_or_default();
-    let failure = failure_for(&code, &message, call);
+    let failure = wrong_clock.unwrap_or_else(|| failure_for(&code, &message, call));
     // With a 5xx, some nodes may have stored the write.
     if call.writes() && (may_have_happened || status >= 500) && code != "NotImplemented" {
         return failure.changes(Changes::Unknown);
     }
     failure
+}
+
+/// Names the clock if it explains why a signature was refused. The error code does not tell: a URL
+/// that was signed in the past has merely expired, and a response to HEAD has no code.
+pub fn wrong_clock(response: &Response) -> Option<Failure> {
+    let theirs_s = parse_http_date(header(response, "date")?)?;
+    let ours_s = u64::try_from(Timestamp::now().as_second()).unwrap_or_default();
+    let skew_s = ours_s.abs_diff(theirs_s);
+    (response.status() == 403 && skew_s > SKEW_S_MAX).then(|| {
+        let (minutes, side) = (
+            (skew_s + 30) / 60,
+            if ours_s < theirs_s { "behind" } else { "ahead of" },
+        );
+        Failure::new(
+            format!("the clock of this machine is {minutes} minutes {side} the node's, and signatures allow for 15"),
+            "set the clock that is wrong, for example with `timedatectl set-ntp true`",
+        )
+        .exit(Exit::Denied)
+    })
+}
+
+fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+    response.headers().get(name)?.to_str().ok()
 }
 
 /// S3 may answer 200 and put an error into the document.

@@ -5,11 +5,14 @@
 //! key is refused: a misspelt `tls_cert` that is ignored would be a node without TLS.
 
 mod bootstrap;
+mod environment;
 mod file;
+mod minio;
 mod resolve;
 mod settings;
 #[cfg(test)]
 mod settings_page;
+mod slips;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,9 +20,12 @@ use std::time::Duration;
 
 use clap::Args;
 use holdfast_api::serve::TlsFiles;
+use holdfast_core::bucket::AccessKey;
+use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
+pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, unknown_variables};
 pub use resolve::{NODE_PORT, resolve};
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 
@@ -31,7 +37,7 @@ pub struct ServerArgs {
     /// Configuration file, in TOML
     #[arg(long, env = "HOLDFAST_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Print the settings that result from all sources, without secrets, and exit
+    /// Print the settings without secrets, try their files, names and ports, and exit
     #[arg(long)]
     pub check: bool,
     #[command(flatten)]
@@ -66,6 +72,17 @@ pub struct ServerConfig {
     pub root_key: Option<RootKey>,
     /// How a new node gets into a cluster. Ignored once the node is a member.
     pub bootstrap: BootstrapMode,
+    /// Where a member looks for members that have moved.
+    pub seeds: Option<Seeds>,
+    /// One command describes a whole store, as `docker run` does: it gives a root key, and neither
+    /// a configuration file nor an address for other nodes.
+    pub is_standalone: bool,
+    /// Buckets to create, unless the cluster has ever had them.
+    pub first_buckets: Vec<String>,
+    /// An access key to create, unless the cluster has ever had it.
+    pub first_key: Option<AccessKey>,
+    /// Settings that were corrected, ignored or are doubtful.
+    pub warnings: Vec<String>,
     /// Acknowledge writes before they are on disk.
     pub unsafe_no_sync: bool,
     pub disk_lost: Option<LostDiskAction>,
@@ -82,16 +99,33 @@ pub struct ServerConfig {
     pub log: String,
 }
 
+impl ServerConfig {
+    pub fn console_url(&self) -> String {
+        format!("{}/console/", self.rest_advertise.trim_end_matches('/'))
+    }
+}
+
 /// The configuration of `holdfast server`, from all sources.
 pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
-    let settings = merge_sources(args)?;
+    let has_file = args.config.is_some();
+    let mut warnings = unknown_variables();
+    let (settings, minio_root) = merge_sources(args, &mut warnings)?;
     let is_member = holdfast_node::identity::directory(&settings.data_dir()).exists();
-    // A member no longer needs the settings that brought it into its cluster. The operator may have
-    // removed some of them, such as the token. What is left must not keep the node from starting.
-    if is_member {
-        return resolve(settings.clone()).or_else(|_| resolve(settings.without_bootstrap()));
+    let mut config = match resolve(settings.clone()) {
+        // A member no longer needs the settings that brought it into its cluster. The operator may
+        // have removed some, such as the token. What is left must not keep the node from starting.
+        Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
+        resolved => resolved?,
+    };
+    match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
+        Ok(seeds) => config.seeds = seeds,
+        Err(why) => warnings.push(format!("--join is ignored: {why}")),
     }
-    resolve(settings)
+    config.root_key = config.root_key.or(minio_root);
+    let expects_peers = settings.advertise.is_some() || settings.node_advertise.is_some();
+    config.is_standalone = config.root_key.is_some() && !has_file && !expects_peers;
+    config.warnings.extend(warnings);
+    Ok(config)
 }
 
 /// The same for client commands on the machine of a node. They ignore the settings for founding and
@@ -100,16 +134,27 @@ pub fn load_for_client(args: ServerArgs) -> Result<ServerConfig, Failure> {
     resolve(NodeSettings {
         root_access_key: None,
         root_secret_key: None,
-        ..merge_sources(args)?.without_bootstrap()
+        first_access_key: None,
+        first_secret_key: None,
+        ..merge_sources(args, &mut Vec::new())?.0.without_bootstrap()
     })
 }
 
-fn merge_sources(args: ServerArgs) -> Result<NodeSettings, Failure> {
-    let from_file = match &args.config {
-        Some(path) => file::read(path)?,
-        None => NodeSettings::default(),
+/// Returns the settings, and the root key from MinIO's variables.
+fn merge_sources(args: ServerArgs, warnings: &mut Vec<String>) -> Result<(NodeSettings, Option<RootKey>), Failure> {
+    let mut settings = args.settings;
+    if has_dev_token() {
+        settings.admin_token = None;
+        warnings.push(DEV_TOKEN_IGNORED.to_owned());
+    }
+    if let Some(path) = &args.config {
+        return Ok((settings.or(file::read(path)?), None));
+    }
+    let minio_root = match settings.root_access_key {
+        None => minio::apply(environment::variables("MINIO_"), &mut settings, warnings),
+        Some(_) => None,
     };
-    Ok(args.settings.or(from_file))
+    Ok((settings, minio_root))
 }
 
 #[cfg(test)]

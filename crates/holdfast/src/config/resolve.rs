@@ -4,10 +4,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_api::serve::TlsFiles;
+use holdfast_core::bucket::{AccessKey, KeyState};
+use holdfast_node::client::is_valid_key_id;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
+use holdfast_s3::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
-use crate::config::{LogFormat, NodeSettings, ServerConfig};
+use crate::config::{LogFormat, NodeSettings, ServerConfig, slips};
 use crate::failure::Failure;
 
 const S3_PORT: u16 = 9000;
@@ -19,9 +22,12 @@ pub const NODE_PORT: u16 = 9002;
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
 /// Shorter secrets could be guessed by asking a node.
-const SECRET_BYTES_MIN: usize = 16;
+pub const SECRET_BYTES_MIN: usize = 16;
+/// A row of the registry holds secrets of a limited length.
+const SECRET_BYTES_MAX: usize = 128;
 
-pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
+pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
+    let warnings = slips::correct(&mut settings);
     let bind = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let s3_bind = settings.s3_bind.unwrap_or(SocketAddr::new(bind, S3_PORT));
     let rest_bind = settings.rest_bind.unwrap_or(SocketAddr::new(bind, REST_PORT));
@@ -62,7 +68,13 @@ pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
         base_domains: base_domains(settings.base_domains.clone().unwrap_or_default())?,
         tls,
         admin_token: secret("admin_token", settings.admin_token.clone())?,
-        root_key: root_key(&settings)?,
+        root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
+            .map(|(id, secret)| RootKey { id, secret }),
+        first_buckets: first_buckets(&settings)?,
+        first_key: first_key(&settings)?,
+        seeds: None,
+        is_standalone: false,
+        warnings,
         bootstrap,
         unsafe_no_sync: settings.unsafe_no_sync.unwrap_or(false),
         disk_lost: settings.disk_lost,
@@ -107,28 +119,59 @@ fn tls(settings: &NodeSettings) -> Result<Option<TlsFiles>, Failure> {
     }
 }
 
-fn root_key(settings: &NodeSettings) -> Result<Option<RootKey>, Failure> {
-    let secret = secret("root_secret_key", settings.root_secret_key.clone())?;
-    match (settings.root_access_key.clone(), secret) {
+/// The id and the secret of the `root` or `first` key.
+fn key_pair(which: &str, id: &Option<String>, key: &Option<String>) -> Result<Option<(String, String)>, Failure> {
+    match (id.clone(), secret(&format!("{which}_secret_key"), key.clone())?) {
         (None, None) => Ok(None),
-        (Some(id), Some(secret)) => {
-            // A signature separates the id from other fields with slashes.
-            let printable = id
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-            if !printable || !(3..=128).contains(&id.len()) {
-                return Err(Failure::usage(
-                    format!("`{id}` is not a valid access key id"),
-                    "use 3 to 128 letters, digits, `-`, `_` and `.`",
-                ));
-            }
-            Ok(Some(RootKey { id, secret }))
-        }
+        (Some(id), Some(secret)) if is_valid_key_id(&id) => Ok(Some((id, secret))),
+        (Some(id), Some(_)) => Err(Failure::usage(
+            format!("`{id}` is not a valid access key id"),
+            "use 3 to 128 letters, digits, `-`, `_` and `.`",
+        )),
         _ => Err(Failure::usage(
-            "the root key needs both an id and a secret",
-            "set both --root-access-key and --root-secret-key, or neither",
+            format!("the {which} key needs both an id and a secret"),
+            format!("set both --{which}-access-key and --{which}-secret-key, or neither"),
         )),
     }
+}
+
+fn first_key(settings: &NodeSettings) -> Result<Option<AccessKey>, Failure> {
+    let pair = key_pair(
+        "first",
+        &non_empty(&settings.first_access_key),
+        &non_empty(&settings.first_secret_key),
+    )?;
+    let Some((id, secret)) = pair else { return Ok(None) };
+    if secret.len() > SECRET_BYTES_MAX {
+        return Err(Failure::usage(
+            "first_secret_key is too long",
+            format!("use at most {SECRET_BYTES_MAX} characters"),
+        ));
+    }
+    Ok(Some(AccessKey {
+        id,
+        secret,
+        name: "first".to_owned(),
+        created_ms: 0,
+        state: KeyState::Enabled,
+    }))
+}
+
+fn first_buckets(settings: &NodeSettings) -> Result<Vec<String>, Failure> {
+    let names = settings
+        .first_buckets
+        .iter()
+        .flatten()
+        .map(|name| name.trim())
+        .filter(|name| !name.is_empty());
+    let checked = names.map(|name| match check_bucket_name(name) {
+        Ok(()) => Ok(name.to_owned()),
+        Err(_) => Err(Failure::usage(
+            format!("`{name}` is not a valid bucket name"),
+            "use 3 to 63 of a-z, 0-9, `-` and `.`, beginning and ending with a letter or digit",
+        )),
+    });
+    checked.collect()
 }
 
 fn secret(what: &str, secret: Option<String>) -> Result<Option<String>, Failure> {

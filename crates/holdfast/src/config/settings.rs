@@ -24,7 +24,7 @@ pub struct NodeSettings {
 
     /// Found a cluster of N nodes: wait until N nodes, this one included, have registered
     ///
-    /// Only used while the node belongs to no cluster, like --cluster-of, --join and their token or
+    /// Only used while the node belongs to no cluster, like --cluster-of and the token or
     /// secret. Leave them set afterwards: a node whose disk is not mounted then fails to join,
     /// instead of founding a cluster of its own.
     #[arg(long, env = "HOLDFAST_FOUND", value_name = "N", help_heading = "Cluster")]
@@ -36,7 +36,8 @@ pub struct NodeSettings {
     /// Where the node that founds the cluster may be found: HOST[:PORT], several with commas, or
     /// @FILE with one a line
     ///
-    /// A name may stand for several addresses: all are tried. The port is 9002 unless named.
+    /// A name may stand for several addresses: all are tried. The port is 9002 unless named. After
+    /// the founding, a node that reaches no majority at its start looks for members here.
     #[arg(long, env = "HOLDFAST_JOIN", value_name = "SEEDS", help_heading = "Cluster")]
     pub join: Option<String>,
     /// Join token, from the file join-token in the founder's data directory
@@ -168,6 +169,37 @@ pub struct NodeSettings {
     )]
     pub root_secret_key: Option<String>,
 
+    /// Bucket to create at the start, may be repeated
+    ///
+    /// A bucket that was deleted is not created again.
+    #[arg(
+        long = "first-bucket",
+        env = "HOLDFAST_FIRST_BUCKETS",
+        value_name = "NAME",
+        value_delimiter = ',',
+        help_heading = "First start"
+    )]
+    pub first_buckets: Option<Vec<String>>,
+    /// Id of an access key to create at the start, for an application
+    ///
+    /// A key that exists, or was disabled or deleted, stays as it is.
+    #[arg(
+        long,
+        env = "HOLDFAST_FIRST_ACCESS_KEY",
+        value_name = "ID",
+        help_heading = "First start"
+    )]
+    pub first_access_key: Option<String>,
+    /// Secret of that access key
+    #[arg(
+        long,
+        env = "HOLDFAST_FIRST_SECRET_KEY",
+        value_name = "SECRET",
+        hide_env_values = true,
+        help_heading = "First start"
+    )]
+    pub first_secret_key: Option<String>,
+
     /// Acknowledge writes before they are on disk: a power cut LOSES them
     ///
     /// Only for comparisons with stores that do the same. The log, /metrics and `holdfast cluster
@@ -290,6 +322,9 @@ impl NodeSettings {
             admin_token: self.admin_token.or(other.admin_token),
             root_access_key: self.root_access_key.or(other.root_access_key),
             root_secret_key: self.root_secret_key.or(other.root_secret_key),
+            first_buckets: self.first_buckets.or(other.first_buckets),
+            first_access_key: self.first_access_key.or(other.first_access_key),
+            first_secret_key: self.first_secret_key.or(other.first_secret_key),
             unsafe_no_sync: self.unsafe_no_sync.or(other.unsafe_no_sync),
             disk_lost: self.disk_lost.or(other.disk_lost),
             dead_wait_s: self.dead_wait_s.or(other.dead_wait_s),

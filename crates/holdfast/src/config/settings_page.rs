@@ -18,7 +18,7 @@ variable, the configuration file, the default. `--config` or `HOLDFAST_CONFIG` n
 is TOML; an unknown key in it is an error. [`deploy/holdfast.toml`](../deploy/holdfast.toml) is a file
 to begin with.
 
-`holdfast server --check …` prints the settings that result, and exits. A node reads its settings when
+`holdfast server --check …` [tries the settings out](operations.md#check-the-settings). A node reads them when
 it starts. [operations.md](operations.md#limits) says what happens at the limits.
 ";
 

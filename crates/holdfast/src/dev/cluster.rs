@@ -23,6 +23,8 @@ use crate::dev::node::DevNode;
 use crate::failure::{Exit, Failure};
 
 const PORTS_PER_NODE: u16 = 10;
+/// How the root key of every test cluster begins.
+pub const DEV_KEY_PREFIX: &str = "HFDEV";
 const NODES_MAX: usize = 100;
 
 /// The content of `dev.json`.
@@ -78,7 +80,10 @@ impl DevState {
             unsafe_no_sync,
             settings: Vec::new(),
             region: "us-east-1".to_owned(),
-            access_key: format!("HFDEV{}", random_text(15, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?),
+            access_key: format!(
+                "{DEV_KEY_PREFIX}{}",
+                random_text(15, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?
+            ),
             secret_key: random_text(40, ALPHANUMERIC)?,
             admin_token: random_text(40, ALPHANUMERIC)?,
         })
@@ -197,6 +202,16 @@ impl DevCluster {
 
     pub fn rest_endpoint(&self, node: &DevNode) -> String {
         format!("{}://127.0.0.1:{}", self.state.scheme(), node.rest_port)
+    }
+
+    /// An endpoint as people should copy it. Some clients, such as pgBackRest, compare only the DNS
+    /// names of a certificate.
+    pub fn for_people(&self, endpoint: &str) -> String {
+        if self.state.tls {
+            endpoint.replace("127.0.0.1", "localhost")
+        } else {
+            endpoint.to_owned()
+        }
     }
 
     /// The authority that clients must trust, with TLS.

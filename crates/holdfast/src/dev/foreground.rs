@@ -182,6 +182,7 @@ fn print_ready(
         })?;
         return out.finish();
     }
+    let [s3, rest] = [s3, rest].map(|urls| urls.iter().map(|url| cluster.for_people(url)).collect::<Vec<_>>());
     let bundle = cluster
         .ca_bundle()
         .map(|path| format!(" AWS_CA_BUNDLE={}", quote(&path.to_string_lossy())));

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-pub use cluster::{random_text, write_secret};
+pub use cluster::{DEV_KEY_PREFIX, random_text, write_secret};
 pub use env_file::quote;
 
 use crate::config::LostDiskAction;

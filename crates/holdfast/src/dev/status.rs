@@ -39,8 +39,8 @@ pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {
                 node.name(),
                 pid.map_or_else(String::new, |pid| pid.to_string()),
                 state,
-                s3,
-                rest,
+                cluster.for_people(&s3),
+                cluster.for_people(&rest),
             ]);
         }
     }

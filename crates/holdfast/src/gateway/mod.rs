@@ -15,6 +15,7 @@ pub use args::GatewayArgs;
 
 use crate::allocator;
 use crate::config::{self, NODE_PORT, ServerConfig};
+use crate::dev::DEV_KEY_PREFIX;
 use crate::failure::Failure;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
@@ -23,7 +24,8 @@ use join::TokenSource;
 
 /// Runs `gateway`.
 pub fn run(args: GatewayArgs) -> Result<(), Failure> {
-    let config = config::resolve(args.settings())?;
+    let mut config = config::resolve(args.settings())?;
+    config.warnings.extend(config::unknown_variables());
     let seeds = Seeds::parse(&args.via, NODE_PORT).map_err(|error| {
         Failure::usage(
             format!("--via: {error}"),
@@ -70,7 +72,12 @@ async fn run_gateway(
         let advice = "start this gateway again: it then gets a new certificate";
         Failure::new(error.to_string(), advice)
     })?;
-    let api = service::api_config(&config, limits, config.admin_token.clone(), admitted.root.id.clone());
+    let mut admin_token = config.admin_token.clone();
+    if config::has_dev_token() && !admitted.root.id.starts_with(DEV_KEY_PREFIX) {
+        warn!("{}", config::DEV_TOKEN_IGNORED);
+        admin_token = None;
+    }
+    let api = service::api_config(&config, limits, admin_token, admitted.root.id.clone());
     let (end_events, events_ended) = watch::channel(false);
     let server = GatewayServer {
         running,
@@ -83,7 +90,7 @@ async fn run_gateway(
     let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
     info!(
         gateway = %admitted.gateway, cluster = %admitted.cluster, s3 = config.s3_advertise, rest = config.rest_advertise,
-        "ready to serve"
+        console = config.console_url(), "ready to serve"
     );
     let request = frontends.serve_until_stop(&mut signals).await;
     frontends.delay_stop(request, config.shutdown_delay, &mut signals).await;

@@ -11,7 +11,7 @@ use crate::config::{BootstrapMode, ServerConfig, is_loopback};
 use crate::dev::write_secret;
 use crate::failure::{Exit, Failure};
 use crate::server::data_dir::DataDir;
-use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets};
+use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
 
 /// 1,024 partitions: balanced to a percent with ten nodes, and few enough to be listed in any
 /// message (rule L1).
@@ -26,12 +26,23 @@ pub async fn bootstrap(
 ) -> Result<NodeIdentity, Failure> {
     let description = describe(config, data_dir);
     let data = data_dir.path().to_owned();
+    if !matches!(
+        config.bootstrap,
+        BootstrapMode::Alone | BootstrapMode::Found { members: 1, .. }
+    ) {
+        // A script that starts one machine after the other would wait for ever at the first.
+        supervisor::ready("waiting for the other nodes to found the cluster");
+    }
     match &config.bootstrap {
         BootstrapMode::Alone => {
             check_intended(config)?;
             let root = secrets::root_key(config)?;
             let founding = found_alone(&data, description, encode_cluster(root)).map_err(founding_failure)?;
-            info!(cluster = %founding.identity.cluster, "founded a cluster of one node");
+            warn!(
+                cluster = %founding.identity.cluster, data = %std::path::absolute(&data).unwrap_or(data).display(),
+                "the data directory was empty, so this node founded a new, empty cluster of one node. If you expected data \
+                 here, stop the node, and mount its disk or correct --data"
+            );
             Ok(founding.identity)
         }
         BootstrapMode::Found {
@@ -80,15 +91,15 @@ pub async fn bootstrap(
 
 /// Refuses to found a cluster of one node by default, if others can reach this node. Its data
 /// directory may be empty only because a disk is not mounted, and clients must not be served an
-/// empty cluster.
-fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
+/// empty cluster. A command that describes a whole store says that a new one is meant.
+pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
     let mut bound = [config.s3_bind, config.rest_bind, config.node_bind].into_iter();
-    if bound.all(|address| address.ip().is_loopback()) {
+    if config.is_standalone || bound.all(|address| address.ip().is_loopback()) {
         return Ok(());
     }
     Err(Failure::usage(
         "the data directory is empty, and the settings do not name a cluster to found or join",
-        "if this node had data, mount its disk; if it is new, add --found 1 for a cluster of one node, or --join",
+        "if this node had data, mount its disk; if it is new, add --found 1 (HOLDFAST_FOUND=1) for a cluster of one node, or --join",
     ))
 }
 

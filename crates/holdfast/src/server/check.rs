@@ -1,14 +1,29 @@
-//! `holdfast server --check`: prints the settings that result from all sources, without secrets.
+//! `holdfast server --check`: prints the settings that result from all sources, without secrets,
+//! and everything that is wrong with them.
 
 use std::io::Write;
 
+use crate::cli::client_runtime;
 use crate::config::{BootstrapMode, ServerConfig};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
+use crate::server::preflight::Preflight;
 
-pub fn print(config: &ServerConfig) -> Result<(), Failure> {
+pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     std::io::stdout()
         .write_all(text(config).as_bytes())
-        .map_err(|error| Failure::io("the settings cannot be written", &error))
+        .map_err(|error| Failure::io("the settings cannot be written", &error))?;
+    let Preflight { mut errors, warnings } = client_runtime()?.block_on(Preflight::run(config));
+    for warning in warnings {
+        let line = if json {
+            serde_json::json!({ "warning": warning }).to_string()
+        } else {
+            format!("warning: {warning}")
+        };
+        let _ = writeln!(std::io::stderr(), "{line}");
+    }
+    let Some(last) = errors.pop() else { return Ok(()) };
+    errors.iter().for_each(|failure| failure.report(json));
+    Err(last.exit(Exit::Usage))
 }
 
 fn text(config: &ServerConfig) -> String {
@@ -64,6 +79,8 @@ fn text(config: &ServerConfig) -> String {
                 .map_or("the cluster's own".to_owned(), |key| key.id.clone()),
         ),
     ];
+    lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
+    lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
     if let Some(tls) = &config.tls {
         lines.push(("tls_cert", tls.certificate.display().to_string()));
         lines.push(("tls_key", tls.key.display().to_string()));
@@ -71,6 +88,7 @@ fn text(config: &ServerConfig) -> String {
     lines.push((
         "when new",
         match &config.bootstrap {
+            BootstrapMode::Alone if config.is_standalone => "founds a cluster of one node".to_owned(),
             BootstrapMode::Alone => "founds a cluster of one node, if only this machine can reach it".to_owned(),
             BootstrapMode::Found { members, .. } => format!("founds a cluster of {members} nodes"),
             BootstrapMode::Join { seeds, .. } => format!("joins the cluster of the founder at {seeds}"),

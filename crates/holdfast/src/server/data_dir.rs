@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use crate::failure::Failure;
 use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE};
 use holdfast_node::identity::{StoreHistory, record_store_history};
+use rustix::fs::{Access, access};
 
 /// Also what file systems put into their root directories.
 const KNOWN_NAMES: [&str; 10] = [
@@ -132,6 +133,20 @@ impl DataDir {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether this user could use the directory, or create it. Writes nothing.
+pub fn check(path: &Path) -> Result<(), Failure> {
+    let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
+    if existing == path {
+        check_content(path)?;
+    }
+    access(existing, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| not_writable(path, &error.into()))
+}
+
+/// Whether a running node has locked the directory.
+pub fn is_in_use(path: &Path) -> bool {
+    File::open(path.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
 }
 
 fn create_directory(path: &Path) -> Result<(), Failure> {

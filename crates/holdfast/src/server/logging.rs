@@ -36,7 +36,7 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
 const STORE_DIRECTIVES: &str = "fjall=warn,lsm_tree=warn";
 
 /// The filter of the settings, and directives for libraries that it does not mention.
-fn filter(written: &str) -> Result<EnvFilter, Failure> {
+pub fn filter(written: &str) -> Result<EnvFilter, Failure> {
     let directives = format!("{STORE_DIRECTIVES},{},{written}", holdfast_api::serve::LOG_DIRECTIVES);
     EnvFilter::try_new(directives).map_err(|error| {
         Failure::usage(

@@ -11,24 +11,31 @@ mod bootstrap;
 mod check;
 pub mod client_limits;
 mod data_dir;
+mod first_entries;
 mod logging;
 mod machine;
 mod ports;
+mod preflight;
 mod reexec;
 mod secrets;
 pub mod service;
 pub mod signals;
+mod supervisor;
 mod warnings;
+mod welcome;
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_api::serve::{ApiConfig, Frontends};
 use holdfast_api::server::NodeServer;
-use holdfast_node::founding::{RegisteredWith, resume_registrar};
+use holdfast_node::founding::{RegisteredWith, Seeds, resume_registrar};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StopReason};
 use holdfast_store::{Options, StoreFailure};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::allocator;
@@ -44,12 +51,17 @@ pub const JOIN_TOKEN_FILE: &str = "join-token";
 /// The file with the gateway token, in the data directory of every node.
 pub const GATEWAY_TOKEN_FILE: &str = "gateway-token";
 
+/// How long a start may reach no majority before that is an error, and how often it is repeated.
+const MAJORITY_WITHIN: Duration = Duration::from_secs(30);
+/// How long the ports stay closed for the first buckets and key, which clients expect at once.
+const FIRST_ENTRIES_WITHIN: Duration = Duration::from_secs(5);
+
 /// Runs `server`.
-pub fn run(args: ServerArgs) -> Result<(), Failure> {
+pub fn run(args: ServerArgs, json: bool) -> Result<(), Failure> {
     let check = args.check;
     let config = load(args)?;
     if check {
-        return check::print(&config);
+        return check::run(&config, json);
     }
     service::run(config, async |config, limits| match run_node(config, limits).await? {
         AfterStop::Exit => Ok(()),
@@ -103,6 +115,7 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
         started => started?,
     };
     let served = tokio::select! {
+        never = search_members(&node, config.seeds.as_ref()) => match never {},
         () = node.wait_until_confirmed() => serve(&config, limits, &data_dir, &node, &mut signals, end).await,
         _ = end.changed() => stop_reason(&end),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
@@ -179,6 +192,17 @@ fn runtime_config(
     })
 }
 
+/// Looks for the other members until a majority is connected. Never returns.
+async fn search_members(node: &RunningNode, seeds: Option<&Seeds>) -> Infallible {
+    while let Err(why) = node.search_members(seeds, MAJORITY_WITHIN).await {
+        error!(
+            "{why}. Start these members, and open their node port for TCP and UDP. If they have moved, start every node \
+             with its own new --advertise, and with --join and the new address of one member"
+        );
+    }
+    std::future::pending().await
+}
+
 /// Serves clients until the node must stop.
 async fn serve(
     config: &ServerConfig,
@@ -201,6 +225,10 @@ async fn serve(
         unsafe_no_sync: config.unsafe_no_sync,
         registered_with,
     };
+    // The set ends the task when the node stops.
+    let mut creating = JoinSet::new();
+    creating.spawn(first_entries::create(config.clone(), node.clone()));
+    let _ = tokio::time::timeout(FIRST_ENTRIES_WITHIN, creating.join_next()).await;
     let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
     warnings::set_metrics(config);
     info!(
@@ -208,6 +236,7 @@ async fn serve(
         s3 = config.s3_advertise, rest = config.rest_advertise, node_address = config.node_advertise,
         "ready to serve"
     );
+    welcome::show(config);
     let reason = tokio::select! {
         request = frontends.serve_until_stop(signals) => {
             // A node that fails during the delay can serve nothing, and must not restart either.

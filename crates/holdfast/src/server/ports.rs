@@ -5,7 +5,7 @@
 //! founding may take days, and until then clients must be refused, not left waiting.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener as StdListener};
+use std::net::{SocketAddr, TcpListener as StdListener, UdpSocket};
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
@@ -23,14 +23,16 @@ pub async fn open(config: &ServerConfig) -> Result<NodeListener, Failure> {
         StdListener::bind(address).map_err(|error| open_failed(port, flag, address, &error))?;
     }
     let node = TcpListener::bind(config.node_bind).await;
-    node.map(Arc::new)
-        .map_err(|error| open_failed("node", "--node-bind", config.node_bind, &error))
+    let node = node.map_err(|error| open_failed("node", "--node-bind", config.node_bind, &error))?;
+    UdpSocket::bind(config.node_bind)
+        .map_err(|error| open_failed("UDP node", "--node-bind", config.node_bind, &error))?;
+    Ok(Arc::new(node))
 }
 
 fn open_failed(port: &str, flag: &str, address: SocketAddr, error: &std::io::Error) -> Failure {
     let advice = match error.kind() {
         ErrorKind::AddrInUse => {
-            format!("stop the process that listens there (see `ss -ltnp`), or choose another port with {flag}")
+            format!("stop the process that listens there (see `ss -ltunp`), or choose another port with {flag}")
         }
         ErrorKind::PermissionDenied => {
             format!("ports below 1024 need a privilege: choose a higher one with {flag}")

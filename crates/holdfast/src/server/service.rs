@@ -6,13 +6,13 @@ use std::time::Duration;
 use holdfast_api::serve::{ApiConfig, ApiLimits, Frontends, ShutdownSignal, TlsReloader};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
 use crate::server::client_limits::{self, ClientLimits};
 use crate::server::signals::{SignalRequest, Signals};
-use crate::server::{logging, machine, signals};
+use crate::server::{logging, machine, signals, supervisor};
 
 /// How long running requests may take to finish after the ports have closed. Most supervisors kill
 /// a process after 30 s, and the shutdown delay and the last sync need some of them.
@@ -25,6 +25,9 @@ pub fn run(
     service: impl AsyncFnOnce(ServerConfig, ClientLimits) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     logging::start(&config)?;
+    for warning in &config.warnings {
+        warn!("{warning}");
+    }
     let is_json = config.log_format == LogFormat::Json;
     machine::check_clock()?;
     let limits = client_limits::choose(&config, machine::raise_open_files());
@@ -54,6 +57,8 @@ pub fn api_config(
     ApiConfig {
         s3_addresses: vec![config.s3_bind],
         rest_addresses: vec![config.rest_bind],
+        s3_advertise: config.s3_advertise.clone(),
+        rest_advertise: config.rest_advertise.clone(),
         region: config.region.clone(),
         base_domains: config.base_domains.clone(),
         admin_token,
@@ -83,6 +88,7 @@ impl RunningFrontends {
         let task = tokio::spawn(frontends.run(async move {
             let _ = stopped.await;
         }));
+        supervisor::ready("serving");
         Self {
             stop,
             task,
@@ -104,6 +110,7 @@ impl RunningFrontends {
     /// After SIGTERM, goes on serving for `delay` while readiness checks fail, so that no load
     /// balancer sends a request to a closed port. Another signal ends the wait.
     pub async fn delay_stop(&self, request: SignalRequest, delay: Duration, signals: &mut Signals) {
+        supervisor::stopping();
         if request == SignalRequest::StopAfterDelay && !delay.is_zero() {
             self.shutdown.announce();
             info!(

@@ -283,6 +283,11 @@ fn a_cluster_with_tls_is_reached_with_its_own_certificates() {
     let mut cluster = Cluster::start("tls", 1, &["--tls"]);
     assert!(cluster.list("HOLDFAST_S3_ENDPOINTS")[0].starts_with("https://"));
     cluster.run("mb hf://safe");
+    let shown = cluster.run(&format!("dev status --data {}", text(&cluster.data())));
+    assert!(
+        shown.contains("https://localhost:") && !shown.contains("127.0.0.1"),
+        "{shown}"
+    );
 
     // The node keeps its old certificate if the new one cannot be read, and needs no restart for a
     // valid one.

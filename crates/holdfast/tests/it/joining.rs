@@ -218,3 +218,32 @@ fn nodes_can_share_a_token_file_and_clients_need_no_settings() {
     cluster.kill(1);
     assert!(!cluster.is_healthy(1, "health"), "nobody answers");
 }
+
+/// A cluster that was restored on other machines stayed apart, because members ignored `--join`.
+#[test]
+fn members_that_all_moved_find_each_other_through_one_seed() {
+    let mut cluster = Cluster::new("moved", |scratch, base| {
+        let token = scratch.path("token");
+        words(&format!(
+            "--cluster-of {NODES} --join 127.0.0.1:{} --token-file {}",
+            base + 2,
+            text(&token)
+        ))
+    });
+    (0..NODES).for_each(|node| cluster.start(node));
+    cluster.await_all_healthy();
+    let succeeds =
+        |cluster: &Cluster, node, line| cluster.beside(node, line).output().expect("starts").status.success();
+    assert!(succeeds(&cluster, 0, "mb before"));
+    (0..NODES).for_each(|node| cluster.kill(node));
+    cluster.base = port_base(NODES);
+    cluster.shared_settings = words(&format!("--join 127.0.0.1:{}", cluster.base + 12));
+    (0..NODES).for_each(|node| cluster.start(node));
+    cluster.await_all_healthy();
+    for node in 0..NODES {
+        cluster.await_that("all meet", || {
+            cluster.members(node).iter().all(|member| member["state"] == "up")
+        });
+        cluster.await_that("the bucket is served", || succeeds(&cluster, node, "ls before"));
+    }
+}

@@ -2,7 +2,10 @@
 
 mod cluster;
 mod command_line;
+mod first_start;
 mod joining;
+mod process;
 mod scratch;
 mod server;
 mod shutdown;
+mod wrong_cause;

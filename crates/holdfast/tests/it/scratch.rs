@@ -37,7 +37,10 @@ impl Drop for Scratch {
 pub fn holdfast() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     for (name, _) in std::env::vars() {
-        if name.starts_with("HOLDFAST_") || name.starts_with("AWS_") {
+        if ["HOLDFAST_", "AWS_", "MINIO_", "NOTIFY_SOCKET"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
             command.env_remove(name);
         }
     }

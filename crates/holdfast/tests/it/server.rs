@@ -1,9 +1,10 @@
 //! `holdfast server` with wrong settings, and where settings come from.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
-use crate::scratch::{Scratch, holdfast, port_base, run, stderr, stdout, text};
+use crate::process::Process;
+use crate::scratch::{Scratch, port_base, run, stderr, stdout, text};
 
 /// Runs a server that must refuse to start. Returns its output and what it printed to standard error.
 fn refused(arguments: &[&str]) -> (Output, String) {
@@ -26,10 +27,13 @@ fn setting(shown: &str, name: &str) -> String {
 
 #[test]
 fn settings_come_from_flags_then_environment_then_file_then_defaults() {
-    let scratch = Scratch::new("precedence");
-    let file = scratch.write("c.toml", "zone = 'file'\nname = 'file'\nregion = 'file'\n");
-    let output = holdfast()
-        .args(["server", "--check", "--config", text(&file), "--zone", "flag"])
+    let node = Process::new("precedence");
+    let file = node
+        .scratch
+        .write("c.toml", "zone = 'file'\nname = 'file'\nregion = 'file'\n");
+    let output = node
+        .command("server --check")
+        .args(["--config", text(&file), "--zone", "flag"])
         .env("HOLDFAST_ZONE", "environment")
         .env("HOLDFAST_NAME", "environment")
         .output()
@@ -39,14 +43,27 @@ fn settings_come_from_flags_then_environment_then_file_then_defaults() {
     assert_eq!(setting(&shown, "zone"), "flag");
     assert_eq!(setting(&shown, "name"), "environment");
     assert_eq!(setting(&shown, "region"), "file");
-    assert_eq!(setting(&shown, "s3_bind"), "127.0.0.1:9000");
+    assert_eq!(setting(&shown, "log"), "info");
     assert_eq!(setting(&shown, "shutdown_delay_s"), "5");
 }
 
 #[test]
 fn the_example_configuration_is_valid() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/holdfast.toml");
-    let output = run(&["server", "--check", "--config", file]);
+    let node = Process::new("example");
+    node.scratch.write("secret", "a0b1c2d3e4f5a0b1c2d3e4f5a0b1c2d3");
+    // The names of the example are not this test's to look up.
+    let example = std::fs::read_to_string(file)
+        .expect("reads")
+        .replace("a.example.org", "127.0.0.1");
+    node.scratch.write(
+        "example.toml",
+        &example.replace("join = \"127.0.0.1", &format!("join = \"{}", node.address(2))),
+    );
+    let output = node
+        .command("server --check --config example.toml --cluster-secret-file secret")
+        .output()
+        .expect("starts");
     assert!(output.status.success(), "{}", stderr(&output));
     assert!(setting(&stdout(&output), "when new").contains("founds a cluster of 3"));
 }
@@ -141,4 +158,47 @@ fn an_invalid_join_token_is_refused() {
         &port(2),
     ]);
     assert!(message.contains("not a join token"), "{message}");
+}
+
+#[test]
+fn check_tries_files_names_and_ports() {
+    let mut node = Process::new("check");
+    let check = |flags: &str, code, expected: &[&str]| node.says(&format!("server --check {flags}"), code, expected);
+    assert!(!check("", 0, &[]).contains("warning"));
+    check(
+        "--tls-cert absent.pem --tls-key k --found 3 --cluster-secret-file absent-secret",
+        2,
+        &["cannot read absent.pem", "absent-secret"],
+    );
+    check("--log holdfast=loud", 2, &["not a log filter"]);
+    check("--found 2", 0, &["warning: a cluster of 2"]);
+    // A name with an empty label fails without a question to a name server.
+    node.scratch.write("seeds", "a..b");
+    check("--advertise a..b", 0, &["warning: --advertise", "cannot be resolved"]);
+    check(
+        "--join @seeds --token-file t",
+        2,
+        &["error: --join: a..b:9002 cannot be resolved"],
+    );
+    check(
+        &format!("--join {} --token-file t", node.address(0)),
+        0,
+        &["cannot be reached", "wait for the token"],
+    );
+    check("--data .", 2, &["not Holdfast's"]);
+    assert!(!node.scratch.path("data").exists());
+
+    let other = Process::new("check-ports");
+    let _udp = UdpSocket::bind(other.address(2)).expect("binds");
+    other.says("server --check", 2, &["cannot open the UDP node port"]);
+    let _tcp = TcpListener::bind(other.address(0)).expect("binds");
+    other.says("server --check", 2, &["cannot open the S3 port"]);
+
+    // A member holds its own ports, and needs no secret any more.
+    node.start("server");
+    node.says(
+        "server --check --found 3 --cluster-secret-file absent",
+        0,
+        &["is running"],
+    );
 }

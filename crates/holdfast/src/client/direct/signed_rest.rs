@@ -11,7 +11,8 @@ use serde_json::Value;
 use crate::client::connect_error::ConnectError;
 use crate::client::connection::{Endpoints, S3Args, error_chain, http};
 use crate::client::local_node::LocalNode;
-use crate::client::rest::{address, failure_of, read};
+use crate::client::rest::{address, failure_of, read, wrong_port};
+use crate::client::s3_response::wrong_clock;
 use crate::failure::{Exit, Failure};
 
 pub struct SignedRestClient {
@@ -67,8 +68,7 @@ impl SignedRestClient {
         &self.endpoints
     }
 
-    /// Asks one endpoint after another until one answers. All requests here only read, so they can
-    /// be sent again.
+    /// Asks one endpoint after another until one answers. All requests here are safe to repeat.
     pub async fn send(&self, method: Method, path: &[&str], query: &[(&str, &str)]) -> Result<Value, Failure> {
         let mut last = None;
         for _ in 0..self.endpoints.len() {
@@ -80,12 +80,18 @@ impl SignedRestClient {
                 Ok(response) if matches!(response.status().as_u16(), 429 | 500 | 502 | 503 | 504) => {
                     last = Some(failure_of(response, &path.join("/"), false).await);
                 }
+                Ok(response) if let Some(failure) = wrong_port(&response).or_else(|| wrong_clock(&response)) => {
+                    return Err(failure);
+                }
                 Ok(response) => {
                     return Err(with_access_key_advice(
                         failure_of(response, &path.join("/"), false).await,
                     ));
                 }
-                Err(error) => last = Some(ConnectError::from(error).failure(std::slice::from_ref(endpoint), false)),
+                // The answer of another node explains more, and is kept.
+                Err(error) => {
+                    last.get_or_insert_with(|| ConnectError::from(error).failure(&self.endpoints, false));
+                }
             }
             self.current.store(at + 1, Ordering::Relaxed);
         }

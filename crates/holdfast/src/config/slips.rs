@@ -1,0 +1,128 @@
+//! Corrects settings whose meaning is clear though their form is wrong, and warns of doubtful ones.
+//!
+//! They are not refused, because earlier versions started with them (`docs/compatibility.md`).
+
+use std::net::IpAddr;
+
+use tracing::level_filters::LevelFilter;
+
+use crate::config::NodeSettings;
+
+/// Corrects the settings. Returns the warnings.
+pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut correct = |name: &str, rule: &str, setting: &mut Option<String>, meant: &dyn Fn(&str) -> String| {
+        let Some(written) = setting.take().filter(|text| !text.is_empty()) else {
+            return;
+        };
+        let meant = meant(&written);
+        if meant != written {
+            warnings.push(format!(
+                "{name} = {written:?} is not {rule}, so {meant:?} is used: correct the setting"
+            ));
+        }
+        *setting = Some(meant);
+    };
+    let scheme = if settings.tls_cert.is_some() { "https" } else { "http" };
+    let url = |text: &str| {
+        if text.contains("://") {
+            text.to_owned()
+        } else {
+            format!("{scheme}://{text}")
+        }
+    };
+    correct("advertise", "a host alone", &mut settings.advertise, &host);
+    correct("node_advertise", "HOST:PORT", &mut settings.node_advertise, &authority);
+    correct("s3_advertise", "a URL", &mut settings.s3_advertise, &url);
+    correct("rest_advertise", "a URL", &mut settings.rest_advertise, &url);
+    correct(
+        "log",
+        "one of error, warn, info, debug and trace",
+        &mut settings.log,
+        &log_filter,
+    );
+
+    if let Some(host) = &settings.advertise
+        && host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+    {
+        warnings.push(format!(
+            "no other machine can connect to advertise = {host:?}: give this machine's name or address"
+        ));
+    }
+    if settings.found.or(settings.cluster_of) == Some(2) {
+        warnings.push(
+            "a cluster of 2 nodes takes no writes while either is down, and no node can be added later: use 3 or more"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
+/// The text without the scheme and the path of a URL.
+fn authority(text: &str) -> String {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    rest.split('/').next().unwrap_or(rest).trim().to_owned()
+}
+
+fn host(text: &str) -> String {
+    let authority = authority(text);
+    match authority.rsplit_once(':') {
+        Some((host, port)) if authority.parse::<IpAddr>().is_err() && port.parse::<u16>().is_ok() => host.to_owned(),
+        _ => authority,
+    }
+}
+
+/// A filter takes an unknown word for the name of a module, and then logs that module alone.
+fn log_filter(text: &str) -> String {
+    let words = || text.split(',').filter(|word| !word.is_empty());
+    if words().any(|word| word.parse::<LevelFilter>().is_ok()) {
+        return text.to_owned();
+    }
+    let is_module = |word: &str| word.starts_with("holdfast") || word.contains(['=', ':', '[']);
+    words()
+        .map(|word| if is_module(word) { word } else { "info" })
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(line: &str) -> NodeSettings {
+        toml::from_str(line).expect(line)
+    }
+
+    #[test]
+    fn slips_are_corrected_with_a_warning_and_right_settings_are_left_alone() {
+        for (key, written, meant) in [
+            ("advertise", "http://a.example.org", "a.example.org"),
+            ("advertise", "https://a:9000/", "a"),
+            ("advertise", "[::1]:9002", "[::1]"),
+            ("advertise", "http://2001:db8::7", "2001:db8::7"),
+            ("node_advertise", "tcp://a:9002", "a:9002"),
+            ("s3_advertise", "a:9000", "http://a:9000"),
+            ("rest_advertise", "a", "http://a"),
+            ("log", "verbose", "info"),
+            ("log", "warning,holdfast_node=debug", "info,holdfast_node=debug"),
+        ] {
+            let mut given = settings(&format!("{key} = '{written}'"));
+            assert_eq!(correct(&mut given).len(), 1, "{written}");
+            assert_eq!(given, settings(&format!("{key} = '{meant}'")));
+            assert!(correct(&mut given).is_empty(), "{meant}");
+        }
+    }
+
+    #[test]
+    fn doubtful_settings_are_warned_of() {
+        for (line, count) in [
+            ("found = 2", 1),
+            ("cluster_of = 2", 1),
+            ("advertise = '::'", 1),
+            ("found = 3", 0),
+            ("log = 'OFF'", 0),
+        ] {
+            assert_eq!(correct(&mut settings(line)).len(), count, "{line}");
+        }
+    }
+}

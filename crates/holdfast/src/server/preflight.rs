@@ -1,0 +1,122 @@
+//! Tries the files, names and ports of a configuration for `--check`, and changes nothing.
+//!
+//! An error would end the start, or make it wait until an operator acts. Anything that may come
+//! right by itself, such as a seed that has not started yet, is a warning.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_api::serve::TlsReloader;
+use holdfast_node::founding::{Seeds, SharedSecret, same_address};
+use holdfast_node::identity::NodeIdentity;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
+use crate::failure::Failure;
+use crate::server::{admission, bootstrap, data_dir, logging, machine, ports};
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+/// What the trial found.
+pub struct Preflight {
+    pub errors: Vec<Failure>,
+    pub warnings: Vec<String>,
+}
+
+impl Preflight {
+    pub async fn run(config: &ServerConfig) -> Self {
+        let mut found = Self {
+            errors: Vec::new(),
+            warnings: config.warnings.clone(),
+        };
+        found.note(logging::filter(&config.log));
+        found.note(machine::check_clock());
+        let certificate = config.tls.clone().map(TlsReloader::load).transpose();
+        found.note(certificate.map_err(|error| Failure::usage(error.to_string(), error.advice())));
+        found.note(data_dir::check(&config.data));
+        let identity = NodeIdentity::load(&config.data);
+        let is_new = matches!(identity, Ok(None));
+        found.note(identity.map_err(Failure::from));
+        match ports::open(config).await {
+            Err(failure) if data_dir::is_in_use(&config.data) => {
+                found
+                    .warnings
+                    .push(format!("{}; the node of this data directory is running", failure.what));
+            }
+            opened => found.note(opened),
+        }
+        if is_new {
+            found.try_bootstrap(config);
+        }
+        found.try_addresses(config, is_new).await;
+        found
+    }
+
+    fn note<T>(&mut self, tried: Result<T, Failure>) {
+        self.errors.extend(tried.err());
+    }
+
+    fn try_bootstrap(&mut self, config: &ServerConfig) {
+        match &config.bootstrap {
+            BootstrapMode::Alone => self.note(bootstrap::check_intended(config)),
+            BootstrapMode::Found {
+                secret_file: Some(path),
+                ..
+            }
+            | BootstrapMode::Join {
+                credential: Credential::SecretFile(path),
+                ..
+            } => {
+                self.note(SharedSecret::read(path).map_err(|why| Failure::usage(why.to_string(), why.advice())));
+            }
+            BootstrapMode::Found { .. } => {}
+            BootstrapMode::Join {
+                credential: Credential::TokenFile(path),
+                ..
+            } => {
+                if let Err(error) = std::fs::File::open(path) {
+                    self.warnings.push(format!(
+                        "the node will wait for the token in {}: {error}",
+                        path.display()
+                    ));
+                }
+            }
+            BootstrapMode::Join { credential, .. } => self.note(admission::from_credential(credential)),
+        }
+    }
+
+    async fn try_addresses(&mut self, config: &ServerConfig, is_new: bool) {
+        let own = &config.node_advertise;
+        // Other machines may know a name that this one does not.
+        let problems = match Seeds::parse(own, NODE_PORT) {
+            Ok(own) => own.addresses("").await.1,
+            Err(why) => vec![why.to_string()],
+        };
+        self.warnings
+            .extend(problems.iter().map(|problem| format!("--advertise: {problem}")));
+        let Some(seeds) = &config.seeds else { return };
+        let (mut addresses, problems) = seeds.addresses("").await;
+        if is_new && addresses.is_empty() {
+            self.errors.push(Failure::usage(
+                format!("--join: {}", problems.join("; ")),
+                "correct --join, or add the names to DNS",
+            ));
+            return;
+        }
+        addresses.retain(|at| !same_address(&at.seed, own));
+        let connects =
+            addresses.iter().map(
+                async |at| match timeout(CONNECT_WITHIN, TcpStream::connect(at.address)).await {
+                    Ok(Ok(_)) => None,
+                    Ok(Err(error)) => Some(format!(
+                        "{at} cannot be reached, perhaps it has not started yet: {error}"
+                    )),
+                    Err(_) => Some(format!("{at} does not answer: check the firewall")),
+                },
+            );
+        let problems = join_all(connects).await.into_iter().flatten().chain(problems);
+        self.warnings
+            .extend(problems.map(|problem| format!("--join: {problem}")));
+    }
+}

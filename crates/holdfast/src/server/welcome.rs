@@ -1,0 +1,32 @@
+//! Tells the operator where a node that is ready can be used, and where its keys are. The keys
+//! themselves are not shown, because more people can read a log than a data directory.
+
+use std::io::Write;
+
+use tracing::info;
+
+use crate::config::{LogFormat, ServerConfig};
+
+pub fn show(config: &ServerConfig) {
+    let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
+    let [root_key, admin_token] = ["root-key", "admin-token"].map(|name| data.join(name).display().to_string());
+    let (s3, console) = (&config.s3_advertise, config.console_url());
+    if config.log_format == LogFormat::Json {
+        info!(
+            console,
+            s3,
+            root_key_file = root_key,
+            admin_token_file = admin_token,
+            "open the console, and sign in with the root key"
+        );
+        return;
+    }
+    let lines = [
+        "Holdfast is ready.".to_owned(),
+        format!("console      {console}"),
+        format!("S3           {s3}  (region {})", config.region),
+        format!("root key     in {root_key}"),
+        format!("admin token  in {admin_token}"),
+    ];
+    let _ = std::io::stderr().write_all(format!("\n{}\n\n", lines.join("\n  ")).as_bytes());
+}
