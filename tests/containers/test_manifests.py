@@ -114,6 +114,7 @@ def test_no_secret_is_shipped():
 def test_unit():
     unit = DEPLOY / "holdfast.service"
     text = unit.read_text()
+    assert {"Type=notify", "RestartPreventExitStatus=2 5"} <= set(text.splitlines())
     if shutil.which("systemd-analyze") is None:
         print("     skipped systemd-analyze is not here: the unit was not looked at", flush=True)
         return

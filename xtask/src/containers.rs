@@ -1,5 +1,5 @@
 //! `cargo xtask containers`: what is under `deploy/`, tried: the manifests against the schemas of
-//! what reads them, and five containers of one image, of which one is killed.
+//! what reads them, the Debian package, and five containers of one image, of which one is killed.
 //!
 //! The work is done in `tests/containers`, by Python. Where no container engine answers that part
 //! is skipped, loudly: a laptop without one must still be able to run the rest.
@@ -7,7 +7,7 @@
 use crate::build::{self, CHECKED};
 use crate::process::{self, command, option_value};
 use crate::step::{Outcome, StepFailure};
-use crate::{image, setup};
+use crate::{deb, image, setup};
 use std::path::Path;
 
 /// Takes a fifth of it on an idle machine; an engine that hangs must not hang the build.
@@ -24,6 +24,17 @@ pub fn run(arguments: &[String]) -> Outcome {
     setup::run()?;
     let scripts = process::workspace_root().join("tests/containers");
     run_script(&scripts.join("test_manifests.py"), &[])?;
+    let binary = match option_value(arguments, "--binary") {
+        Some(path) => process::workspace_root().join(path),
+        None => build::program("holdfast", option_value(arguments, "--profile").unwrap_or(CHECKED))?,
+    };
+    let first_object = scripts.join("test_first_object.py");
+    if deb::has_tools() {
+        let package = deb::assemble(&binary, &process::target_dir().join("deb-test"), "none")?;
+        run_script(&first_object, &[("FROM_PACKAGE", &package.to_string_lossy())])?;
+    } else {
+        println!("\n   !!!!  SKIPPED: without dpkg-dev, NOTHING was proved about the Debian package.\n");
+    }
     let compose = match compose() {
         Ok(compose) => compose,
         Err(missing) => {
@@ -32,11 +43,8 @@ pub fn run(arguments: &[String]) -> Outcome {
             return Ok(());
         }
     };
-    let binary = match option_value(arguments, "--binary") {
-        Some(path) => process::workspace_root().join(path),
-        None => build::program("holdfast", option_value(arguments, "--profile").unwrap_or(CHECKED))?,
-    };
     image::assemble(&binary, TAG)?;
+    run_script(&first_object, &[("FROM_IMAGE", TAG)])?;
     let ports = option_value(arguments, "--ports").unwrap_or("310");
     run_script(
         &scripts.join("test_compose.py"),

@@ -4,9 +4,9 @@
 //! still resolves the names that a container engine serves. `--target` must be named, or the flag
 //! would apply to build scripts and procedural macros, too, which cannot be linked so.
 
-use crate::build;
 use crate::process::{self, cargo, command, option_value};
 use crate::step::{Outcome, StepFailure};
+use crate::{build, deb};
 use std::path::{Path, PathBuf};
 
 const TARGET: &str = "x86_64-unknown-linux-gnu";
@@ -100,8 +100,10 @@ pub fn assemble(binary: &Path, tag: &str) -> Outcome {
         std::fs::create_dir_all(path).map_err(StepFailure::because(format!("cannot make {}", path.display())))
     };
     make(&dir.join("data"))?;
-    let copied = dir.join("holdfast");
-    std::fs::copy(binary, &copied).map_err(StepFailure::because(format!("cannot copy {}", binary.display())))?;
+    let debug_data = process::target_dir()
+        .join("image-debug")
+        .join(tag.replace([':', '/'], "-"));
+    deb::split_debug_data(binary, &dir.join("holdfast"), &debug_data.join("holdfast.debug"))?;
     let recipe = process::workspace_root().join("deploy/Dockerfile");
     let recipe = std::fs::read_to_string(recipe).map_err(StepFailure::because("cannot read deploy/Dockerfile"))?;
     let recipe = if add_libraries(binary, &dir.join(LIBRARIES))? {
@@ -110,9 +112,6 @@ pub fn assemble(binary: &Path, tag: &str) -> Outcome {
         recipe
     };
     process::write_file(&dir.join("Dockerfile"), &recipe)?;
-    // Names of functions stay, for backtraces; the rest of what debuggers want is two thirds of the
-    // file.
-    process::run(command("strip").arg("--strip-debug").arg(&copied))?;
     process::run(command("docker").args(["build", "--quiet", "--tag", tag]).arg(&dir))
 }
 

@@ -17,6 +17,7 @@ mod clients;
 mod cluster;
 mod console;
 mod containers;
+mod deb;
 mod faults;
 mod image;
 mod json;
@@ -45,6 +46,7 @@ usage: cargo xtask COMMAND
                                             five real nodes on five hosts under faults; needs Linux and root
   image [--profile dist|release|dev] [--tag NAME] [--binary FILE]
                                             the static binary, and a container image of it; needs docker
+  deb [--binary FILE]                       the Debian packages, in target/deb; needs dpkg-dev
   containers [--binary FILE] [--profile NAME] [--ports NNN]
                                             deploy/: the manifests, and five containers; the latter needs docker with compose
   bench [--endpoint URL]... [--json FILE] [--quick] [--binary FILE]
@@ -68,6 +70,7 @@ fn main() -> ExitCode {
         "apps" => apps::run(rest),
         "faults" => faults::run(rest),
         "image" => image::run(rest),
+        "deb" => deb::run(rest),
         "containers" => containers::run(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => {

@@ -1,0 +1,98 @@
+"""Each way to install Holdfast leads to a stored object, outside the checkout. Prints how long that took.
+
+Variables choose the ways: FROM_IMAGE=TAG, FROM_PACKAGE=FILE.deb, FROM_REPOSITORY=URL (for `cargo install --git`). The package is
+unpacked into a directory, and the command of its unit runs without systemd, so the machine stays as it was.
+"""
+
+import os
+import re
+import socket
+import subprocess
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import ConnectionClosedError, EndpointConnectionError
+
+KEY, SECRET = "app", "secret-of-the-application"
+FIRST = {"HOLDFAST_FIRST_BUCKETS": "photos", "HOLDFAST_FIRST_ACCESS_KEY": KEY, "HOLDFAST_FIRST_SECRET_KEY": SECRET}
+ROOT = {"HOLDFAST_ROOT_ACCESS_KEY": "admin", "HOLDFAST_ROOT_SECRET_KEY": "secret-of-the-operator"}
+MINIO = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_DEFAULT_BUCKETS": "photos"}
+
+
+def run(*words: str) -> str:
+    return subprocess.run(words, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+
+
+def store_object(address: str, way: str, began: float) -> None:
+    """Only the connection is tried again: once the port answers, bucket and key must be there."""
+    s3 = boto3.client(
+        "s3", endpoint_url=f"http://{address}", region_name="us-east-1", aws_access_key_id=KEY, aws_secret_access_key=SECRET,
+        config=Config(retries={"total_max_attempts": 1}, proxies={}),
+    )
+    until = time.monotonic() + 60
+    while True:
+        try:
+            s3.put_object(Bucket="photos", Key="first", Body=b"kelp")
+            break
+        except (ConnectionClosedError, EndpointConnectionError):
+            assert time.monotonic() < until, f"{way}: nothing answers at {address}"
+            time.sleep(0.05)
+    took_s = time.monotonic() - began
+    assert s3.get_object(Bucket="photos", Key="first")["Body"].read() == b"kelp"
+    print(f"     ok      {way}: the first object is stored after {took_s:.1f} s", flush=True)
+
+
+def start_container(stack: ExitStack, image: str, variables: dict[str, str]) -> str:
+    flags = [f"--env={name}={value}" for name, value in variables.items()]
+    container = run("docker", "run", "--detach", "--publish=127.0.0.1::9000", *flags, image)
+    stack.callback(run, "docker", "rm", "--force", "--volumes", container)
+    return container
+
+
+def start_program(stack: ExitStack, command: list[str], directory: str) -> str:
+    """Returns the S3 address."""
+    with ExitStack() as sockets:
+        free = {port: sockets.enter_context(socket.create_server(("127.0.0.1", 0))) for port in ("S3", "REST", "NODE")}
+        binds = {f"HOLDFAST_{port}_BIND": f"127.0.0.1:{held.getsockname()[1]}" for port, held in free.items()}
+    node = stack.enter_context(subprocess.Popen(command, cwd=directory, env={**FIRST, **binds, "HOLDFAST_LOG": "error"}))
+    stack.callback(node.kill)
+    return binds["HOLDFAST_S3_BIND"]
+
+
+def by_image(stack: ExitStack, image: str) -> None:
+    for way, variables in (("docker run", ROOT | FIRST), ("docker run with MinIO's variables", MINIO)):
+        began = time.monotonic()
+        store_object(run("docker", "port", start_container(stack, image, variables), "9000"), way, began)
+    # These may be members of a cluster whose volume is missing.
+    for variables in ({}, ROOT | {"HOLDFAST_ADVERTISE": "localhost"}):
+        assert run("timeout", "60", "docker", "wait", start_container(stack, image, variables)) == "2", variables
+
+
+def by_package(stack: ExitStack, package: str) -> None:
+    began, root = time.monotonic(), stack.enter_context(tempfile.TemporaryDirectory())
+    run("dpkg-deb", "--extract", package, root)
+    (line,) = re.findall(r"^ExecStart=(.*)", Path(root, "usr/lib/systemd/system/holdfast.service").read_text(), re.M)
+    command = [root + word if word.startswith("/") else word for word in line.split()]
+    store_object(start_program(stack, command, root), "Debian package", began)
+    sections = run("readelf", "--sections", "--wide", command[0])
+    assert ".symtab" in sections and ".gnu_debuglink" in sections and ".debug_line" not in sections, sections
+
+
+def by_cargo(stack: ExitStack, repository: str) -> None:
+    began, root = time.monotonic(), stack.enter_context(tempfile.TemporaryDirectory())
+    run("cargo", "install", "--locked", "--root", root, "--git", repository, "holdfast")
+    program = Path(root, "bin/holdfast")
+    way = f"cargo install ({program.stat().st_size / 1e6:.0f} MB)"
+    store_object(start_program(stack, [str(program), "server"], root), way, began)
+
+
+WAYS = {"FROM_IMAGE": by_image, "FROM_PACKAGE": by_package, "FROM_REPOSITORY": by_cargo}
+assert WAYS.keys() & os.environ.keys(), __doc__
+for variable, install in WAYS.items():
+    if variable in os.environ:
+        with ExitStack() as cleanup:
+            install(cleanup, os.environ[variable])

@@ -1,0 +1,112 @@
+//! `cargo xtask deb`: the Debian package `holdfast`, and `holdfast-dbgsym` with its debug data.
+//!
+//! The program keeps the names of its functions. With the second package installed, a backtrace
+//! also has files and lines.
+
+use crate::build;
+use crate::process::{self, command, option_value};
+use crate::step::{Outcome, StepFailure};
+use std::path::{Path, PathBuf};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Files of the repository, their places in the package, and their modes.
+const FILES: [(&str, &str, &str); 8] = [
+    ("deploy/debian/postinst", "DEBIAN/postinst", "755"),
+    ("deploy/debian/prerm", "DEBIAN/prerm", "755"),
+    ("deploy/debian/holdfast.toml", "etc/holdfast.toml", "644"),
+    (
+        "deploy/debian/holdfast.sysusers",
+        "usr/lib/sysusers.d/holdfast.conf",
+        "644",
+    ),
+    (
+        "deploy/holdfast.toml",
+        "usr/share/doc/holdfast/examples/holdfast.toml",
+        "644",
+    ),
+    ("docs/operations.md", "usr/share/doc/holdfast/operations.md", "644"),
+    ("docs/settings.md", "usr/share/doc/holdfast/settings.md", "644"),
+    ("LICENSE", "usr/share/doc/holdfast/copyright", "644"),
+];
+
+pub fn run(arguments: &[String]) -> Outcome {
+    if !has_tools() {
+        return Err(StepFailure::new(
+            "`dpkg-shlibdeps` does not answer",
+            "apt-get install dpkg-dev",
+        ));
+    }
+    let binary = match option_value(arguments, "--binary") {
+        Some(path) => process::workspace_root().join(path),
+        None => build::program("holdfast", "dist")?,
+    };
+    let package = assemble(&binary, &process::target_dir().join("deb"), "xz")?;
+    println!("   install it: sudo apt install {}", package.display());
+    Ok(())
+}
+
+pub fn has_tools() -> bool {
+    process::answers("dpkg-shlibdeps", &["--version"])
+}
+
+/// Builds both packages in `dir`, which is emptied first. Returns the one with the program.
+pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf> {
+    if dir.exists() {
+        std::fs::remove_dir_all(dir).map_err(StepFailure::because(format!("cannot empty {}", dir.display())))?;
+    }
+    let root = dir.join("holdfast");
+    for (from, to, mode) in FILES {
+        process::output(command("install").args(["-D", "-m", mode, from]).arg(root.join(to)))?;
+    }
+    let unit = include_str!("../../deploy/holdfast.service").replace("/usr/local/bin/", "/usr/bin/");
+    process::write_file(&root.join("usr/lib/systemd/system/holdfast.service"), &unit)?;
+    process::write_file(&root.join("DEBIAN/conffiles"), "/etc/holdfast.toml\n")?;
+    let program = root.join("usr/bin/holdfast");
+    split_debug_data(
+        binary,
+        &program,
+        &dir.join("holdfast-dbgsym/usr/lib/debug/usr/bin/holdfast.debug"),
+    )?;
+
+    // dpkg-shlibdeps only runs where this file is.
+    process::write_file(&dir.join("debian/control"), "")?;
+    let libraries = process::output(command("dpkg-shlibdeps").current_dir(dir).arg("-O").arg(&program))?;
+    // procps has the `kill` with which the unit reloads.
+    let mut depends = vec!["procps", "systemd | systemd-standalone-sysusers"];
+    depends.extend(libraries.trim().strip_prefix("shlibs:Depends="));
+    let architecture = process::output(command("dpkg").arg("--print-architecture"))?;
+    let pack = |name: &str, depends: &str, description: &str| {
+        let (root, architecture) = (dir.join(name), architecture.trim());
+        let control = format!(
+            "Package: {name}\nVersion: {VERSION}\nArchitecture: {architecture}\nSection: net\nPriority: optional\n\
+             Maintainer: Holdfast maintainers <holdfast@example.org>\nDepends: {depends}\nDescription: {description}\n"
+        );
+        process::write_file(&root.join("DEBIAN/control"), &control)?;
+        // The modes must not depend on the umask of this build.
+        process::output(command("chmod").args(["-R", "u=rwX,go=rX"]).arg(&root))?;
+        let package = dir.join(format!("{name}_{VERSION}_{architecture}.deb"));
+        let flags = ["--root-owner-group", "-Z", compression, "--build"];
+        process::output(command("dpkg-deb").args(flags).arg(root).arg(&package)).map(|_| package)
+    };
+    pack(
+        "holdfast-dbgsym",
+        &format!("holdfast (= {VERSION})"),
+        "files and lines for backtraces of Holdfast",
+    )?;
+    pack("holdfast", &depends.join(", "), "leaderless S3 object store")
+}
+
+/// Writes a binary as two files: the program, and the debug data that it refers to. A backtrace
+/// finds them beside the program, or below `/usr/lib/debug`.
+pub fn split_debug_data(binary: &Path, program: &Path, debug_data: &Path) -> Outcome {
+    for dir in [program, debug_data].into_iter().filter_map(Path::parent) {
+        std::fs::create_dir_all(dir).map_err(StepFailure::because(format!("cannot make {}", dir.display())))?;
+    }
+    process::run(command("objcopy").arg("--only-keep-debug").args([binary, debug_data]))?;
+    process::run(
+        command("objcopy")
+            .args(["--strip-debug", "--add-gnu-debuglink"])
+            .args([debug_data, binary, program]),
+    )
+}
