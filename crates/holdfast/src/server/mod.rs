@@ -24,7 +24,6 @@ mod supervisor;
 mod warnings;
 mod welcome;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,12 +113,13 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
         Err(error) if error.is_disk_full() => return Ok(pause_for_room(error, &mut signals).await),
         started => started?,
     };
+    let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
     let served = tokio::select! {
-        never = search_members(&node, config.seeds.as_ref()) => match never {},
         () = node.wait_until_confirmed() => serve(&config, limits, &data_dir, &node, &mut signals, end).await,
         _ = end.changed() => stop_reason(&end),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
     };
+    search.abort();
     let stopped = node.stop().await;
     let reason = served?;
     let stopped = stopped.map_err(|error| {
@@ -192,15 +192,14 @@ fn runtime_config(
     })
 }
 
-/// Looks for the other members until a majority is connected. Never returns.
-async fn search_members(node: &RunningNode, seeds: Option<&Seeds>) -> Infallible {
-    while let Err(why) = node.search_members(seeds, MAJORITY_WITHIN).await {
+/// Looks for the other members until a majority is connected.
+async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
+    while let Err(why) = node.search_members(seeds.as_ref(), MAJORITY_WITHIN).await {
         error!(
             "{why}. Start these members, and open their node port for TCP and UDP. If they have moved, start every node \
              with its own new --advertise, and with --join and the new address of one member"
         );
     }
-    std::future::pending().await
 }
 
 /// Serves clients until the node must stop.

@@ -238,7 +238,13 @@ fn members_that_all_moved_find_each_other_through_one_seed() {
     (0..NODES).for_each(|node| cluster.kill(node));
     cluster.base = port_base(NODES);
     cluster.shared_settings = words(&format!("--join 127.0.0.1:{}", cluster.base + 12));
-    (0..NODES).for_each(|node| cluster.start(node));
+    // The seed starts last, so the search must go on after a node has opened its ports.
+    cluster.start(0);
+    cluster.start(2);
+    cluster.await_that("a node opens its ports alone", || {
+        cluster.is_healthy(0, "health --live")
+    });
+    cluster.start(1);
     cluster.await_all_healthy();
     for node in 0..NODES {
         cluster.await_that("all meet", || {
