@@ -60,12 +60,17 @@ pub async fn start(data: PathBuf, identity: NodeIdentity, listener: Arc<TcpListe
         .expect("starts")
 }
 
-/// Starts a node on the data of one that has stopped. The last task that holds the store ends a
-/// moment after the node was dropped.
+/// Starts a node on the data of one that has stopped. The last tasks that hold its store and its
+/// gossip port end a moment after the node was dropped.
 pub async fn start_when_free(config: impl Fn() -> RuntimeConfig, listener: &Arc<TcpListener>) -> RunningNode {
+    let began = std::time::Instant::now();
     loop {
         match RunningNode::start(config(), Arc::clone(listener)).await {
-            Err(StartError::Store(OpenError::Locked { .. })) => tokio::time::sleep(Duration::from_millis(20)).await,
+            Err(StartError::Store(OpenError::Locked { .. }) | StartError::Gossip { .. })
+                if began.elapsed().as_secs() < 60 =>
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await
+            }
             started => return started.expect("starts"),
         }
     }
