@@ -50,7 +50,11 @@ fn cycles(count: u64, seed: u64) {
     let mut dice = Dice::new(seed);
     let mut acknowledged = Acknowledged::default();
     let mut busy = 0;
-    for cycle in 1..=count {
+    // On a loaded machine, some victims are killed before they work. More cycles make up for them.
+    for cycle in 1..=10 * count {
+        if cycle > count && busy * 2 > count {
+            break;
+        }
         let first = cycle * 1_000_000;
         let wait = Duration::from_millis(5 + dice.below(250));
         let told = run_and_kill(&directory, first, wait);
@@ -68,10 +72,7 @@ fn cycles(count: u64, seed: u64) {
             acknowledged.chunks.pop_first();
         }
     }
-    assert!(
-        busy * 2 > count,
-        "most victims were killed while working: {busy} of {count}"
-    );
+    assert!(busy * 2 > count, "only {busy} victims were killed while working");
 }
 
 #[derive(Default)]
