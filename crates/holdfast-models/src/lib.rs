@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | [`lives`] | D2, H1, H3, Q1 | which writes may a version vector claim to cover? |
 //! | [`gc_barrier`] | G1, G2, G3 | when may a tombstone be removed? |
+//! | [`rounds`] | C1, C3, C5, C6, C8 | has a race one winner, and a request one answer? |
 //!
 //! The tests take half a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
@@ -18,4 +19,5 @@ pub mod gc_barrier;
 pub mod in_flight;
 pub mod lives;
 pub mod record;
+pub mod rounds;
 pub mod search;

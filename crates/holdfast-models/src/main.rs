@@ -11,6 +11,8 @@ use std::time::Instant;
 
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
+use holdfast_models::rounds::Write::{CreateP, CreateQ, Delete};
+use holdfast_models::rounds::{Loss, RoundsModel, RoundsScope};
 use holdfast_models::search::{Model, search};
 
 /// As many as fit into 16 GiB.
@@ -35,6 +37,9 @@ fn main() -> ExitCode {
             copies_checked: true,
         };
         kept &= !is_selected(name) || is_kept(name, &model);
+    }
+    for (name, scope) in rounds_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &RoundsModel { scope, planted: None });
     }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -128,5 +133,53 @@ fn lives_scopes() -> Vec<(&'static str, LivesScope)> {
         ("lives, two messages", two_messages),
         ("lives, two crashes", two_crashes),
         ("lives, three puts", three_puts),
+    ]
+}
+
+fn rounds_scopes() -> Vec<(&'static str, RoundsScope)> {
+    let reads = RoundsScope {
+        reads: true,
+        ..RoundsScope::RACE
+    };
+    let retry = RoundsScope::RETRY;
+    let losing = |loss, scope| RoundsScope {
+        loss: Some(loss),
+        ..scope
+    };
+    let crash = RoundsScope {
+        crashes: 1,
+        ..RoundsScope::RACE
+    };
+    let four_ballots = RoundsScope {
+        batches: &[&[&[CreateP]], &[&[CreateQ]], &[&[Delete]], &[&[CreateQ, CreateP]]],
+        ..RoundsScope::RACE
+    };
+    vec![
+        ("rounds, four ballots", four_ballots),
+        ("rounds, reads and lost disk", losing(Loss::Disk, reads)),
+        ("rounds, reads and lost register", losing(Loss::Register, reads)),
+        ("rounds, reads and lost record", losing(Loss::Record, reads)),
+        ("rounds, two crashes", RoundsScope { crashes: 2, ..reads }),
+        ("rounds, retry and reads", RoundsScope { reads: true, ..retry }),
+        (
+            "rounds, retry and crash",
+            RoundsScope {
+                crashes: 1,
+                ..RoundsScope::LATE_RETRY
+            },
+        ),
+        ("rounds, crash and lost disk", losing(Loss::Disk, crash)),
+        (
+            "rounds, retry and lost disk",
+            losing(Loss::Disk, RoundsScope::LATE_RETRY),
+        ),
+        (
+            "rounds, retry and lost register",
+            losing(Loss::Register, RoundsScope::LATE_RETRY),
+        ),
+        (
+            "rounds, retry and lost record",
+            losing(Loss::Record, RoundsScope::LATE_RETRY),
+        ),
     ]
 }

@@ -2,6 +2,7 @@
 
 mod gc_barrier;
 mod lives;
+mod rounds;
 mod search;
 
 use holdfast_models::search::{Model, search as check};
