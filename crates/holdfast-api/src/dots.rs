@@ -1,15 +1,31 @@
 //! Text form of a dot (the name of one version): three numbers in hex, joined by hyphens.
+//! The actor of conditional and strict writes is no disk (rule C2), so it has a word instead.
 
 use holdfast_core::ids::{ActorId, Dot, Tick};
+use holdfast_core::register::ROUND_ACTOR;
+
+const ROUND: &str = "round";
+
+pub(crate) fn actor_text(actor: ActorId) -> String {
+    if actor == ROUND_ACTOR {
+        ROUND.to_owned()
+    } else {
+        actor.to_string()
+    }
+}
 
 pub(crate) fn dot_text(dot: Dot) -> String {
-    format!("{}-{}-{}", dot.actor, dot.life, dot.tick)
+    format!("{}-{}-{}", actor_text(dot.actor), dot.life, dot.tick)
 }
 
 pub(crate) fn parse_dot(text: &str) -> Option<Dot> {
-    let mut fields = text.split('-').map(|field| u64::from_str_radix(field, 16).ok());
+    let (actor, rest) = text.split_once('-')?;
+    let mut fields = rest.split('-').map(|field| u64::from_str_radix(field, 16).ok());
     let dot = Dot {
-        actor: ActorId(fields.next()??),
+        actor: match actor {
+            ROUND => ROUND_ACTOR,
+            hex => ActorId(u64::from_str_radix(hex, 16).ok()?),
+        },
         life: Tick(fields.next()??),
         tick: Tick(fields.next()??),
     };

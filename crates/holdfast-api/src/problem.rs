@@ -4,6 +4,7 @@
 //! gRPC's statuses from it.
 
 use axum::response::{IntoResponse, Response};
+use holdfast_core::condition::Unmet;
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::client::DeleteBucketFault;
 use holdfast_s3::error::{ErrorCode, S3Error};
@@ -128,33 +129,49 @@ impl Problem {
     }
 
     pub(crate) fn write_failed(error: &WriteError) -> Self {
-        let mut problem = match &error.fault {
-            WriteFault::Unavailable { needed, reached, down } => {
-                let message = format!("too few replicas can be reached: {reached} of {needed} needed");
-                let mut problem = Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message, SEE_NODES);
-                problem.down = down.iter().map(ToString::to_string).collect();
-                problem
-            }
-            WriteFault::TimedOut { needed, synced } => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
+        // A failed condition is final, whatever became of earlier attempts (rule C8).
+        let is_unknown = error.state == StateChange::Unknown && !matches!(error.fault, WriteFault::Unmet(_));
+        let mut problem = Self::of_write_fault(&error.fault);
+        if let WriteFault::Unavailable { down, .. } = &error.fault {
+            problem.down = down.iter().map(ToString::to_string).collect();
+        }
+        if is_unknown && error.fault == WriteFault::Contended {
+            problem.status = StatusCode::SERVICE_UNAVAILABLE;
+        }
+        if is_unknown {
+            problem.with_unknown_state()
+        } else {
+            problem
+        }
+    }
+
+    fn of_write_fault(fault: &WriteFault) -> Self {
+        let unavailable =
+            |error, message: &str, advice| Self::new(StatusCode::SERVICE_UNAVAILABLE, error, message, advice);
+        let conflict = |error, message: &str, advice| Self::new(StatusCode::CONFLICT, error, message, advice);
+        let not_found = |error, message: &str, advice| Self::new(StatusCode::NOT_FOUND, error, message, advice);
+        match fault {
+            WriteFault::Unavailable { needed, reached, .. } => unavailable(
+                "unavailable",
+                &format!("too few replicas can be reached: {reached} of {needed} needed"),
+                SEE_NODES,
+            ),
+            WriteFault::TimedOut { needed, synced } => unavailable(
                 "timed_out",
-                format!("too few replicas confirmed the write in time: {synced} of {needed} needed"),
+                &format!("too few replicas confirmed the write in time: {synced} of {needed} needed"),
                 TRY_AGAIN,
             ),
-            WriteFault::TooManySiblings => Self::new(
-                StatusCode::CONFLICT,
+            WriteFault::TooManySiblings => conflict(
                 "too_many_siblings",
                 "the key has too many concurrent versions",
                 "read the key, then write with the context of that read",
             ),
-            WriteFault::RequestIdReused => Self::new(
-                StatusCode::CONFLICT,
+            WriteFault::RequestIdReused => conflict(
                 "request_id_reused",
                 "the request id was already used for a different write",
                 "use a new id for each write",
             ),
-            WriteFault::ClockRefused => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
+            WriteFault::ClockRefused => unavailable(
                 "clock_refused",
                 "the clocks of the nodes differ too much",
                 "synchronize the clocks of all nodes, for example with NTP",
@@ -171,8 +188,7 @@ impl Problem {
                 "the stored copy of this key is damaged, and no other could be read",
                 SEE_NODES,
             ),
-            WriteFault::NoSuchUpload => Self::new(
-                StatusCode::NOT_FOUND,
+            WriteFault::NoSuchUpload => not_found(
                 "no_such_upload",
                 "the upload does not exist, or was completed or aborted",
                 "create a new upload",
@@ -183,18 +199,31 @@ impl Problem {
                 "the write took too long after its body was stored",
                 "send it again",
             ),
-            WriteFault::Overloaded => Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "overloaded",
-                "the node is overloaded",
-                "slow down and try again",
+            WriteFault::Overloaded => unavailable("overloaded", "the node is overloaded", "slow down and try again"),
+            WriteFault::Unmet(Unmet::OtherObject) => Self::new(
+                StatusCode::PRECONDITION_FAILED,
+                "precondition_failed",
+                "the object exists or has changed, so the condition of the write does not hold",
+                "read the object again, and use a new request id for the next write",
             ),
-        };
-        problem.state_changed = match error.state {
-            StateChange::Unchanged => Some(false),
-            StateChange::Unknown => None,
-        };
-        problem
+            WriteFault::Unmet(Unmet::NoObject) => not_found("no_such_object", "the object does not exist", "create it"),
+            WriteFault::Contended => conflict("contended", "other writes of this key came first", TRY_AGAIN),
+            WriteFault::NeedsUpgrade => unavailable(
+                "needs_upgrade",
+                "a node runs a release without conditional writes and strict buckets",
+                "upgrade all nodes, then try again",
+            ),
+            WriteFault::BucketDeleting => unavailable(
+                "bucket_deleting",
+                "a request to delete the bucket is in progress",
+                TRY_AGAIN,
+            ),
+            WriteFault::BucketDeleted => not_found(
+                "no_such_bucket",
+                "the bucket has been deleted",
+                "create it with PUT /v1/buckets/{name}",
+            ),
+        }
     }
 
     pub(crate) fn read_failed(fault: &ReadFault) -> Self {
@@ -275,6 +304,11 @@ impl From<OperationError> for Problem {
             E::NoSuchBucket(name) => return Self::no_such_bucket(&name),
             E::NoSuchKey(key) => return Self::no_such_object(&key),
             E::NoSuchUpload => (StatusCode::NOT_FOUND, "no_such_upload", "create a new upload"),
+            E::BucketNotStrict(_) => (
+                StatusCode::CONFLICT,
+                "bucket_not_strict",
+                "choose another name, or delete that bucket first",
+            ),
             E::WrongLength => (StatusCode::BAD_REQUEST, "bad_request", SEND_AGAIN),
             E::TooLarge { .. } | E::SourceTooLarge => {
                 (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "use a multipart upload")

@@ -36,4 +36,5 @@ pub mod signature;
 pub mod table;
 pub mod time;
 pub mod url;
+pub mod write_conditions;
 mod xml;

@@ -7,6 +7,7 @@ use md5_many::{Digest, Md5};
 use crate::checksum::{Checksum, ChecksumType, UploadChecksum, from_hex, hex};
 use crate::error::{S3Error, S3Result};
 use crate::limits::PART_NUMBER_MAX;
+use crate::write_conditions::WriteConditions;
 
 /// An upload id as S3 clients see it: the cluster's id, followed by the chosen checksum.
 ///
@@ -47,6 +48,8 @@ pub struct UploadCompletion {
     /// A composite value may lack its number of parts.
     pub checksum: Option<Checksum>,
     pub checksum_type: Option<ChecksumType>,
+    /// What must be true of the object that is replaced.
+    pub conditions: WriteConditions,
 }
 
 /// A part that the client chose.

@@ -145,7 +145,7 @@ impl S3Head {
         Ok(())
     }
 
-    pub(crate) fn header(&self, name: impl AsHeaderName) -> Option<Cow<'_, str>> {
+    pub fn header(&self, name: impl AsHeaderName) -> Option<Cow<'_, str>> {
         headers::value(&self.head.headers, name)
     }
 

@@ -79,6 +79,8 @@ async fn create(
             ));
         }
     };
+    let mode = v1::BucketMode::try_from(request.mode)
+        .map_err(|_| Problem::bad_request("mode has an unknown value", "choose available or strict"))?;
     let new = CreateBucket {
         owner,
         n: copies(request.n)?,
@@ -86,10 +88,10 @@ async fn create(
         w: copies(request.w)?,
         conflict,
         sloppy: request.sloppy,
+        strict: mode == v1::BucketMode::Strict,
     };
     create_bucket_request::validate(&request.name, &new)?;
-    let created = backend.client.create_bucket(&request.name, new).await;
-    let created = created.map_err(|error| Problem::write_failed(&error))?;
+    let created = backend.create_bucket(&request.name, new).await?;
     Ok(v1::CreateBucketResponse {
         bucket: Some(messages::bucket(&created.bucket)),
         created_now: created.created,

@@ -86,6 +86,7 @@ fn happened(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> What 
         ClusterEvent::HintStored { home, of } => What::HintStored(hint(of, *home)),
         ClusterEvent::HintDelivered { home, of } => What::HintDelivered(hint(of, *home)),
         ClusterEvent::Repaired { of, nodes } => What::Repaired(key_and_nodes(of, nodes)),
+        ClusterEvent::RegisterDamaged { of } => What::RegisterDamaged(key_name(of)),
         ClusterEvent::Mended { of } => What::Mended(key_name(of)),
         ClusterEvent::CopiesLost { of, nodes } => What::CopiesLost(key_and_nodes(of, nodes)),
         ClusterEvent::RepairBegun => What::RepairBegun(v1::RepairBegun {}),

@@ -10,7 +10,7 @@ use holdfast_core::request::{GetOutcome, PutOutcome};
 use holdfast_proto::v1;
 use prost_types::Timestamp;
 
-use crate::dots::dot_text;
+use crate::dots::{actor_text, dot_text};
 use crate::operations::{Backend, ObjectRef};
 
 /// Names of the members by id.
@@ -57,7 +57,7 @@ impl NodeNames {
 /// A version vector.
 pub(super) fn clock(context: &Context) -> v1::Clock {
     let entries = context.lives().map(|(actor, life, tick)| v1::ClockEntry {
-        actor: actor.to_string(),
+        actor: actor_text(actor),
         life: life.to_string(),
         tick: tick.to_string(),
     });
@@ -135,6 +135,11 @@ pub(super) fn bucket(bucket: &Bucket) -> v1::Bucket {
         Conflict::Newest => v1::Conflict::Newest,
         Conflict::Siblings => v1::Conflict::Siblings,
     };
+    let mode = if bucket.settings.strict {
+        v1::BucketMode::Strict
+    } else {
+        v1::BucketMode::Available
+    };
     v1::Bucket {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
@@ -146,6 +151,7 @@ pub(super) fn bucket(bucket: &Bucket) -> v1::Bucket {
         shards: bucket.settings.shards.into(),
         sloppy: bucket.settings.sloppy,
         conflict: conflict.into(),
+        mode: mode.into(),
         settings_version: bucket.settings.version,
     }
 }

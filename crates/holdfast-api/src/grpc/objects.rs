@@ -6,13 +6,14 @@ use futures_core::stream::BoxStream;
 use holdfast_core::request::WantedBodies;
 use holdfast_proto::v1;
 use holdfast_proto::v1::objects_server::Objects;
+use holdfast_s3::write_conditions::WriteConditions;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::messages;
 use super::{caller_of, copies, get, list, put};
 use crate::object_validation::{context_of, validate_key};
 use crate::operations::{Backend, WriteOptions};
-use crate::problem::ApiResult;
+use crate::problem::{ApiResult, Problem};
 
 pub(super) struct Service(pub(super) Arc<Backend>);
 
@@ -61,12 +62,23 @@ async fn delete(backend: &Backend, principal: &str, request: v1::DeleteObjectReq
     validate_key(&request.key)?;
     let bucket = backend.bucket(&request.bucket).await?;
     let object = backend.object(&bucket, &request.key);
+    let modified_s = request
+        .if_match_modified
+        .map(|time| u64::try_from(time.seconds))
+        .transpose();
+    let too_early = |_| Problem::bad_request("if_match_modified is before 1970", "send the object's `modified`");
+    let conditions = WriteConditions {
+        size: request.if_match_size,
+        modified_s: modified_s.map_err(too_early)?,
+        ..WriteConditions::on_etags(request.if_match.as_deref(), None)?
+    };
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
         context: context_of(object, request.context.as_deref())?,
         w: copies(request.w)?,
         wait_all: request.wait_all,
+        condition: object.condition(conditions),
         ..object.write_options(principal, "delete", id)
     };
     Ok(messages::outcome(object, &object.delete(options).await?))

@@ -12,6 +12,7 @@ use holdfast_proto::v1;
 use holdfast_proto::v1::put_object_request::Part;
 use holdfast_s3::checksum::Algorithm;
 use holdfast_s3::object_headers;
+use holdfast_s3::write_conditions::WriteConditions;
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use tonic::{Code, Status, Streaming};
@@ -32,6 +33,7 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
     let headers = headers(&header)?;
     let body = IncomingBody::new(parts.map(data), header.size, declared_digests(&headers)?);
     let kept = object_headers::from_request(&headers)?;
+    let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
     let bucket = backend.bucket(&header.bucket).await?;
     let object = backend.object(&bucket, &header.key);
     // REST derives the same request id, so a retry may use either API.
@@ -40,6 +42,7 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
         context: context_of(object, header.context.as_deref())?,
         w: copies(header.w)?,
         wait_all: header.wait_all,
+        condition: object.condition(conditions),
         ..object.write_options(&caller.principal, "put", id)
     };
     let put = object.put(body, kept, options).await?;

@@ -1,9 +1,12 @@
 //! Completes a multipart upload: checks the chosen parts, computes the object's ETag and checksum,
 //! and writes the object.
 
+use holdfast_core::condition::WriteCondition;
 use holdfast_core::content::{Manifest, ManifestPart};
 use holdfast_core::ids::UploadId;
-use holdfast_core::request::{PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies};
+use holdfast_core::request::{
+    PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies, WriteError, WriteFault,
+};
 use holdfast_s3::checksum::{Checksum, ChecksumType, UploadChecksum};
 use holdfast_s3::limits::PART_BYTES_MIN;
 use holdfast_s3::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
@@ -24,30 +27,55 @@ impl ObjectRef<'_> {
     /// completion succeeds while that object exists, because the first response may have been lost.
     pub async fn complete_upload(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
         let (upload, parts) = self.read_upload(id).await?;
+        let is_round = self.bucket.settings.strict || !completion.conditions.is_empty();
         match upload.state {
-            UploadState::Open => {}
-            UploadState::Completed => return self.completed_before(completion).await,
-            UploadState::Aborted => return Err(OperationError::NoSuchUpload),
+            UploadState::Open => self.complete_with(upload, parts, completion).await,
+            // A round has left a receipt, which also answers after the object was replaced (rule C8).
+            UploadState::Completed if is_round => match self.complete_with(upload, parts, completion).await {
+                Err(error) if is_no_repetition(&error) => self.completed_before(completion).await,
+                result => result,
+            },
+            UploadState::Completed => self.completed_before(completion).await,
+            UploadState::Aborted => Err(OperationError::NoSuchUpload),
         }
+    }
+
+    async fn complete_with(
+        self,
+        upload: UploadInfo,
+        parts: Vec<UploadPart>,
+        completion: &UploadCompletion,
+    ) -> BackendResult<CompletedObject> {
+        let condition = self.s3_condition(completion.conditions.clone());
         let parts = choose(parts, &completion.parts)?;
         let checksum = checksum_of(&upload, &parts)?;
         check_claims(completion, parts.iter().map(|part| part.size).sum(), checksum.as_ref())?;
-        let etag = self.write_parts(upload, parts, checksum.as_ref()).await?.etag;
+        let etag = self
+            .write_parts(upload, parts, checksum.as_ref(), condition)
+            .await?
+            .etag;
         Ok(CompletedObject { etag, checksum })
     }
 
     /// Completes an open upload for a client that says nothing of the whole object. No chosen parts
     /// means all parts. The object gets the upload's checksum if every part has it.
-    pub async fn join_parts(self, id: UploadId, chosen: &[CompletedPart]) -> BackendResult<PutOutcome> {
+    pub async fn join_parts(
+        self,
+        id: UploadId,
+        chosen: &[CompletedPart],
+        condition: Option<Box<WriteCondition>>,
+    ) -> BackendResult<PutOutcome> {
         let (upload, mut parts) = self.read_upload(id).await?;
-        if upload.state != UploadState::Open {
+        let is_round = self.bucket.settings.strict || condition.is_some();
+        let may_be_repeated = is_round && upload.state == UploadState::Completed && !parts.is_empty();
+        if upload.state != UploadState::Open && !may_be_repeated {
             return Err(OperationError::NoSuchUpload);
         }
         if !chosen.is_empty() {
             parts = choose(parts, chosen)?;
         }
         let checksum = checksum_of(&upload, &parts).unwrap_or(None);
-        self.write_parts(upload, parts, checksum.as_ref()).await
+        self.write_parts(upload, parts, checksum.as_ref(), condition).await
     }
 
     async fn write_parts(
@@ -55,6 +83,7 @@ impl ObjectRef<'_> {
         upload: UploadInfo,
         parts: Vec<UploadPart>,
         checksum: Option<&Checksum>,
+        condition: Option<Box<WriteCondition>>,
     ) -> BackendResult<PutOutcome> {
         let (_, all_but_last) = parts.split_last().ok_or(OperationError::NoParts)?;
         if let Some(&UploadPart { number, size, .. }) = all_but_last.iter().find(|part| part.size < PART_BYTES_MIN) {
@@ -80,10 +109,12 @@ impl ObjectRef<'_> {
             etag,
             headers,
             manifest,
+            condition,
         });
         let samples = &self.backend.samples;
         let sample = samples.begin();
-        let outcome = self.backend.client.complete_upload(id, request).await?;
+        let outcome = self.backend.client.complete_upload(id, request).await;
+        let outcome = outcome.map_err(|error| self.write_failed(error))?;
         if let Some(started) = sample {
             samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
         }
@@ -102,6 +133,18 @@ impl ObjectRef<'_> {
             _ => Err(OperationError::NoSuchUpload),
         }
     }
+}
+
+/// Whether the error says that the cluster remembers no completion with these parts.
+const fn is_no_repetition(error: &OperationError) -> bool {
+    matches!(
+        error,
+        OperationError::InvalidPart { .. }
+            | OperationError::Write(WriteError {
+                fault: WriteFault::NoSuchUpload | WriteFault::RequestIdReused,
+                ..
+            })
+    )
 }
 
 /// The chosen ones among the uploaded parts, which are sorted by number.

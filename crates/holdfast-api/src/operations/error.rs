@@ -15,6 +15,7 @@ pub enum OperationError {
     Read(ReadFault),
     Write(WriteError),
     NoSuchBucket(String),
+    BucketNotStrict(String),
     NoSuchKey(String),
     NoSuchUpload,
     /// A rule of `holdfast-s3` that all front ends share, such as the comparison of digests.
@@ -56,6 +57,10 @@ impl fmt::Display for OperationError {
             Self::Read(fault) => write!(f, "the read failed: {fault:?}"),
             Self::Write(error) => write!(f, "the write failed: {error:?}"),
             Self::NoSuchBucket(name) => write!(f, "the bucket {name} does not exist"),
+            Self::BucketNotStrict(name) => write!(
+                f,
+                "the bucket {name} exists and is not strict, and its mode cannot change"
+            ),
             Self::NoSuchKey(key) => write!(f, "the object {key} does not exist"),
             Self::NoSuchUpload => f.write_str("the upload does not exist, or was completed or aborted"),
             Self::Invalid(error) => error.fmt(f),

@@ -9,6 +9,7 @@
 //! its own errors back unchanged, and converts an [`OperationError`] with `From`.
 
 mod complete;
+mod conditions;
 mod copy;
 mod delete;
 mod error;
@@ -24,7 +25,7 @@ use std::time::Duration;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::context::Context;
 use holdfast_core::ids::{BucketId, ObjectKey};
-use holdfast_node::client::ClusterClient;
+use holdfast_node::client::{ClusterClient, CreateBucket, CreateBucketOutcome};
 
 pub use complete::CompletedObject;
 pub use error::{BackendResult, OperationError};
@@ -62,6 +63,17 @@ impl Backend {
     pub async fn bucket(&self, name: &str) -> BackendResult<Arc<Bucket>> {
         let bucket = self.client.bucket(name).await?;
         bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
+    }
+
+    /// Creates a bucket, or returns the existing one. A client that asks for a strict bucket relies
+    /// on it, so any other bucket of that name is an error.
+    pub async fn create_bucket(&self, name: &str, new: CreateBucket) -> BackendResult<CreateBucketOutcome> {
+        let wants_strict = new.strict;
+        let outcome = self.client.create_bucket(name, new).await?;
+        if wants_strict && !outcome.bucket.settings.strict {
+            return Err(OperationError::BucketNotStrict(name.to_owned()));
+        }
+        Ok(outcome)
     }
 
     /// The object with this key, which the caller has validated. It need not exist.

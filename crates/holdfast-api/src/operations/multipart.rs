@@ -110,6 +110,16 @@ impl ObjectRef<'_> {
         self.change_upload(UploadStep::Abort { id }).await
     }
 
+    /// Aborts an upload if it began in this Unix second. That time never changes, so a read is enough
+    /// to compare it.
+    pub async fn abort_upload_begun_at(self, id: UploadId, initiated_s: u64) -> BackendResult<()> {
+        let (upload, _) = self.read_upload(id).await?;
+        if upload.state == UploadState::Open && upload.created_ms / 1_000 != initiated_s {
+            return Err(OperationError::PreconditionFailed);
+        }
+        self.abort_upload(id).await
+    }
+
     async fn change_upload(self, step: UploadStep) -> BackendResult<()> {
         Ok(self.backend.client.change_upload(self.upload(step)).await?)
     }

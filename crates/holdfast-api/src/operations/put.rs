@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use futures_core::Stream;
+use holdfast_core::condition::WriteCondition;
 use holdfast_core::context::Context;
 use holdfast_core::ids::RequestId;
 use holdfast_core::request::{Put, PutOutcome, PutValue};
@@ -27,6 +28,8 @@ pub struct WriteOptions {
     pub w: Option<u8>,
     /// Wait for all homes, not just W.
     pub wait_all: bool,
+    /// What must be true of the object that is replaced.
+    pub condition: Option<Box<WriteCondition>>,
 }
 
 /// The result of a put or a copy.
@@ -42,12 +45,15 @@ impl ObjectRef<'_> {
     /// call. Without it, every attempt is a write of its own.
     #[must_use]
     pub fn write_options(self, principal: &str, operation: &str, invocation: Option<&[u8]>) -> WriteOptions {
+        // An empty id is a variable that was never set, and would make all calls one write.
+        let invocation = invocation.filter(|id| !id.is_empty());
         let derive = |id| request_id::from_invocation(principal, operation, self.bucket.settings.id, self.key, id);
         WriteOptions {
             request: invocation.map_or_else(request_id::random, derive),
             context: None,
             w: None,
             wait_all: false,
+            condition: None,
         }
     }
 
@@ -114,10 +120,12 @@ impl ObjectRef<'_> {
             value,
             w: options.w,
             wait_all: options.wait_all,
+            condition: options.condition,
         };
         let samples = &self.backend.samples;
         let sample = samples.begin();
-        let outcome = self.backend.client.put(options.request, put).await?;
+        let outcome = self.backend.client.put(options.request, put).await;
+        let outcome = outcome.map_err(|error| self.write_failed(error))?;
         if let Some(started) = sample {
             samples.record_write(started, operation, (self.bucket, self.key), &outcome);
         }

@@ -32,6 +32,15 @@ pub(super) enum Conflict {
     Siblings,
 }
 
+/// `available` keeps working while most replicas of a key are down. `strict` refuses then, and makes
+/// every read and write of a key linearizable
+#[derive(Serialize, Deserialize, ToSchema, Clone, Copy, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum BucketMode {
+    Available,
+    Strict,
+}
+
 /// The bucket in a path.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -77,6 +86,10 @@ pub(super) struct NewSettings {
     conflict: Option<Conflict>,
     /// Whether other nodes accept writes for replicas that are down (sloppy quorum). Default: true
     sloppy: Option<bool>,
+    /// `available` (default) or `strict`. It cannot be changed later. `strict` excludes siblings,
+    /// `sloppy`, and `r` or `w` below a majority
+    #[param(inline)]
+    mode: Option<BucketMode>,
 }
 
 /// The same settings, for requests in which only they name the bucket.
@@ -117,6 +130,7 @@ pub(super) struct BucketJson {
     sloppy: bool,
     /// How concurrent versions are resolved
     conflict: Conflict,
+    mode: BucketMode,
     /// Grows with every change of the settings
     settings_version: u64,
 }
@@ -179,6 +193,11 @@ fn bucket_json(bucket: &Bucket) -> BucketJson {
             bucket::Conflict::Newest => Conflict::Newest,
             bucket::Conflict::Siblings => Conflict::Siblings,
         },
+        mode: if bucket.settings.strict {
+            BucketMode::Strict
+        } else {
+            BucketMode::Available
+        },
         settings_version: bucket.settings.version,
     }
 }
@@ -220,6 +239,7 @@ pub(super) async fn info(
 /// Create a bucket
 ///
 /// Settings come from the query or a JSON body. If the bucket exists, it is returned unchanged.
+/// Asking for `strict` is a 409 if the existing bucket is not strict.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}", operation_id = "create_bucket", tag = "buckets",
     params(InBucket, NewSettings),
@@ -227,7 +247,7 @@ pub(super) async fn info(
     responses(
         (status = 201, description = "Created", body = BucketMade),
         (status = 200, description = "The bucket existed, perhaps with other settings, and was not changed", body = BucketMade),
-        BadRequest, WriteFaults,
+        BadRequest, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn create(
@@ -252,6 +272,7 @@ pub(super) async fn create(
         w: in_query.w.or(in_body.w),
         conflict: in_query.conflict.or(in_body.conflict),
         sloppy: in_query.sloppy.or(in_body.sloppy),
+        mode: in_query.mode.or(in_body.mode),
     };
     make(&app, &caller, settings).await
 }
@@ -263,7 +284,7 @@ pub(super) async fn create(
     responses(
         (status = 201, description = "Created", body = BucketMade),
         (status = 200, description = "The bucket existed, perhaps with other settings, and was not changed", body = BucketMade),
-        BadRequest, WriteFaults,
+        BadRequest, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn create_named(
@@ -287,9 +308,10 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         w: settings.w,
         conflict,
         sloppy: settings.sloppy,
+        strict: settings.mode == Some(BucketMode::Strict),
     };
     create_bucket_request::validate(&name, &new)?;
-    let created = app.backend.client.create_bucket(&name, new).await?;
+    let created = app.backend.create_bucket(&name, new).await?;
     let size = app.backend.client.cluster_size().await.ok();
     let response = SortedJson(BucketMade {
         status: Success::Success,

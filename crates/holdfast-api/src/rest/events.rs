@@ -112,6 +112,12 @@ enum EventKind {
         #[serde(flatten)]
         of: EventKey,
     },
+    /// The reporting node cannot read what it has voted on conditional writes of a key. It copies that
+    /// from the other replicas
+    RegisterDamaged {
+        #[serde(flatten)]
+        of: EventKey,
+    },
     /// All copies of some data were damaged. What only they contained is lost
     CopiesLost {
         #[serde(flatten)]
@@ -260,6 +266,7 @@ fn event_kind(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> Eve
             of: about(of),
             nodes: names.nodes(nodes),
         },
+        ClusterEvent::RegisterDamaged { of } => EventKind::RegisterDamaged { of: about(of) },
         ClusterEvent::Mended { of } => EventKind::Mended { of: about(of) },
         ClusterEvent::CopiesLost { of, nodes } => EventKind::CopiesLost {
             of: about(of),

@@ -15,6 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 
+use crate::dots::actor_text;
 use crate::operations::Backend;
 
 pub(super) use crate::dots::dot_text;
@@ -77,7 +78,7 @@ impl NodeNames {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Life)]
 pub(super) struct ClockEntry {
-    /// Id of the disk
+    /// Id of the disk, or `round` for conditional writes and those of strict buckets
     actor: String,
     /// The disk's incarnation
     life: String,
@@ -90,7 +91,7 @@ pub(super) fn clock(context: &Context) -> Vec<ClockEntry> {
     context
         .lives()
         .map(|(actor, life, tick)| ClockEntry {
-            actor: actor.to_string(),
+            actor: actor_text(actor),
             life: life.to_string(),
             tick: tick.to_string(),
         })

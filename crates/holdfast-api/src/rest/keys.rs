@@ -1,9 +1,12 @@
 //! Access keys. The secret is returned once, when a key is created.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use holdfast_core::bucket::{AccessKey, KeyState, key_id};
+use holdfast_node::client::{ClusterClient, is_valid_key_id};
 use holdfast_node::random::random_u128;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -110,8 +113,7 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
             "choose another name",
         ));
     }
-    let key = new_key(name);
-    app.backend.client.put_access_key(key.clone()).await?;
+    let key = app.backend.client.create_access_key_once(new_key(name)).await?;
     let response = SortedJson(KeyCreated {
         status: Success::Success,
         key: key_json(&key),
@@ -171,8 +173,7 @@ async fn change(
             "use another access key for this client",
         ));
     }
-    let key = app.backend.client.access_key(&id).await?;
-    let Some(mut key) = key.filter(|key| key.state != KeyState::Deleted) else {
+    let Some(key) = set_state(&app.backend.client, &id, state).await? else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_key",
@@ -180,12 +181,26 @@ async fn change(
             "list them with GET /v1/keys",
         ));
     };
-    key.state = state;
-    app.backend.client.put_access_key(key.clone()).await?;
+
     Ok(SortedJson(KeyChanged {
         status: Success::Success,
         key: key_json(&key),
     }))
+}
+
+/// `None`: the key does not exist. A deleted key never returns, whichever change races with this one.
+async fn set_state(client: &ClusterClient, id: &str, state: KeyState) -> ApiResult<Option<AccessKey>> {
+    if !is_valid_key_id(id) {
+        return Ok(None);
+    }
+    let exists = AtomicBool::new(false);
+    let change = |stored: Option<AccessKey>| {
+        let key = stored.filter(|key| key.state != KeyState::Deleted);
+        exists.store(key.is_some(), Ordering::Relaxed);
+        key.map(|key| AccessKey { state, ..key })
+    };
+    let changed = client.change_access_key(id, change).await?;
+    Ok(changed.filter(|_| exists.into_inner()))
 }
 
 const ENABLED: &str = "enabled";

@@ -23,7 +23,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::json::{SortedJson, dot_text};
 use super::object_json::{KeyInfo, WriteResult, key_info, write_result};
-use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NoSuchObject, ReadFaults, WriteFaults};
+use super::problem_responses::{AnyConflict, BadRequest, ConditionFaults, NoSuchObject, ReadFaults, WriteFaults};
 use super::query::Query;
 use super::upload::{Target, WriteQuery};
 use super::{App, CONTEXT, DOT, SIBLINGS};
@@ -43,7 +43,7 @@ pub(super) struct ReadOptions {
     #[param(allow_reserved)]
     meta: Option<String>,
     /// Read the version with this dot, one of those that a 300 response lists
-    #[param(pattern = "^[0-9a-f]{1,16}-[0-9a-f]{1,16}-[0-9a-f]{1,16}$")]
+    #[param(pattern = "^([0-9a-f]{1,16}|round)-[0-9a-f]{1,16}-[0-9a-f]{1,16}$")]
     sibling: Option<String>,
 }
 
@@ -248,11 +248,14 @@ pub(super) fn with_context(response: impl IntoResponse, token: &str) -> Response
         Target, WriteQuery,
         ("Holdfast-Context" = Option<String>, Header, nullable = false, description = "Causal context of the versions to delete. Default: all that the cluster finds"),
         ("Holdfast-Request-Id" = Option<String>, Header, nullable = false, description = "Identifies the deletion. Send the same id when you retry"),
+        ("If-Match" = Option<String>, Header, nullable = false, description = "Delete only if the object has one of these ETags, or any for `*`"),
+        ("x-amz-if-match-size" = Option<String>, Header, nullable = false, description = "Delete only if the object has this many bytes"),
+        ("x-amz-if-match-last-modified-time" = Option<String>, Header, nullable = false, description = "Delete only if this date is the object's `Last-Modified`"),
     ),
     responses(
-        (status = 200, description = "Deleted. Also returned if the object did not exist", body = WriteResult,
+        (status = 200, description = "Deleted. Without a condition, also returned if the object did not exist", body = WriteResult,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
-        BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
+        BadRequest, ConditionFaults, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn delete(

@@ -34,7 +34,12 @@ groups! {
         400 "The request is invalid, or the body does not match its length or digest; nothing was stored",
         408 "The body arrived too slowly; nothing was stored",
         413 "The body is larger than 5 GiB; nothing was stored",
-        501 "Conditional writes and bodies with signed chunks are not implemented",
+        501 "Conditions on dates and bodies with signed chunks are not implemented",
+    }
+    /// The condition of a write does not hold.
+    ConditionFaults {
+        404 "The bucket or upload does not exist, or the object that the condition needs",
+        412 "The condition does not hold; nothing was changed",
     }
     /// The bucket does not exist.
     NoSuchBucket {

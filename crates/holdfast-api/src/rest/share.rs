@@ -135,6 +135,5 @@ async fn link_key(client: &ClusterClient) -> ApiResult<AccessKey> {
         return Ok(key);
     }
     let key = new_key(LINK_KEY_NAME.to_owned());
-    client.put_access_key(key.clone()).await?;
-    Ok(key)
+    Ok(client.create_access_key_once(key).await?)
 }

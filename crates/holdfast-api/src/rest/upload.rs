@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_core::Stream;
 use futures_util::stream::{Fuse, StreamExt, TryStreamExt};
 use holdfast_core::bucket::Bucket;
+use holdfast_s3::write_conditions::WriteConditions;
 use holdfast_s3::{headers, object_headers};
 use http::header::{self, HeaderMap};
 use http::request::Parts;
@@ -22,7 +23,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use super::buckets::InBucket;
 use super::object::written;
 use super::object_json::WriteResult;
-use super::problem_responses::{AnyConflict, BodyFaults, NoSuchBucket, WriteFaults};
+use super::problem_responses::{AnyConflict, BodyFaults, ConditionFaults, WriteFaults};
 use super::query::Query;
 use super::{App, CONTEXT, REQUEST_ID};
 use crate::authentication::Caller;
@@ -97,6 +98,19 @@ pub(super) struct WriteHeaders {
     cache_control: Option<String>,
 }
 
+/// Conditions of a write. Of several conditional writes that race, exactly one wins.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only declares headers; handlers read them from the request")]
+pub(super) struct ConditionHeaders {
+    /// Write only if the object has one of these ETags, or any for `*`. Else 412, or 404 without an object
+    #[param(rename = "If-Match", nullable = false)]
+    if_match: Option<String>,
+    /// `*`: write only if there is no object. ETags: only if the object has none of them. Else 412
+    #[param(rename = "If-None-Match", nullable = false)]
+    if_none_match: Option<String>,
+}
+
 /// A form with one file. The name of its field is ignored. If the path has no key, the file name is
 /// the key
 pub(super) struct Form;
@@ -137,6 +151,8 @@ impl WriteQuery {
             context: context_of(object, headers::value(request, CONTEXT).as_deref())?,
             w: self.w,
             wait_all: self.wait.is_some(),
+            // `inputs.rs` has refused the conditions that the route does not take.
+            condition: object.condition(WriteConditions::of_deletion(request)?),
             ..object.write_options(&caller.principal, operation, id.as_deref())
         })
     }
@@ -148,12 +164,12 @@ impl WriteQuery {
 /// only the versions that it covers are replaced. Others remain as siblings.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "put_object", tag = "objects",
-    params(Target, WriteQuery, WriteHeaders),
+    params(Target, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
-        BodyFaults, NoSuchBucket, AnyConflict, WriteFaults,
+        BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn put(
@@ -181,12 +197,12 @@ pub(super) async fn put(
 /// only the versions that it covers are replaced. Others remain as siblings.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "post_object", tag = "objects",
-    params(Target, WriteQuery, WriteHeaders),
+    params(Target, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(description = "The object, at most 5 GiB", content(("*/*"), (Form = "multipart/form-data"))),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
-        BodyFaults, NoSuchBucket, AnyConflict, WriteFaults,
+        BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn post(
@@ -204,12 +220,12 @@ pub(super) async fn post(
 /// The form contains one file. Its file name is the key.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/objects", operation_id = "post_form", tag = "objects",
-    params(InBucket, WriteQuery, WriteHeaders),
+    params(InBucket, WriteQuery, WriteHeaders, ConditionHeaders),
     request_body(content = Form, content_type = "multipart/form-data"),
     responses(
         (status = 201, description = "Written, and synced by as many replicas as the bucket or `w` requires", body = WriteResult,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
-        BodyFaults, NoSuchBucket, AnyConflict, WriteFaults,
+        BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn post_form(

@@ -17,6 +17,7 @@ use holdfast_core::request::{UploadPart, UploadState};
 use holdfast_s3::limits::{PART_BYTES_MIN, PART_NUMBER_MAX};
 use holdfast_s3::multipart::{CompletedPart, UploadName};
 use holdfast_s3::object_headers;
+use holdfast_s3::write_conditions::WriteConditions;
 use http::header::HeaderMap;
 use http::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -27,12 +28,14 @@ use super::buckets::document;
 use super::json::{SortedJson, Success, one_of};
 use super::object::written;
 use super::object_json::WriteResult;
-use super::problem_responses::{AnyConflict, BadRequest, BodyFaults, NoSuchUpload, ReadFaults, WriteFaults};
+use super::problem_responses::{
+    AnyConflict, BadRequest, BodyFaults, ConditionFaults, NoSuchUpload, ReadFaults, WriteFaults,
+};
 use super::query::Query;
-use super::upload::{Target, incoming};
+use super::upload::{ConditionHeaders, Target, incoming};
 use super::{App, RestState};
 use crate::authentication::Caller;
-use crate::object_validation::refuse_unkept;
+use crate::object_validation::{misplaced, refuse_unkept};
 use crate::operations::OperationError;
 use crate::problem::{ApiResult, Problem};
 
@@ -214,18 +217,18 @@ type By = axum::Extension<Caller>;
 ///
 /// Without `upload`, creates a multipart upload. The headers of this request are stored with the
 /// object. With `upload`, joins the named parts, or all parts, to the object. S3 sees the same
-/// uploads.
+/// uploads. Conditions belong to the completion. If they fail, the upload stays open.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/uploads/{*key}", operation_id = "begin_or_complete_upload", tag = "objects",
     params(
-        Target, BeginOrCompleteQuery,
+        Target, BeginOrCompleteQuery, ConditionHeaders,
         ("Cache-Control" = Option<String>, Header, nullable = false, description = "For a new upload: stored with the object, like all headers that a write stores"),
     ),
     request_body(content = Option<Chosen>, description = "To complete an upload: the parts to join. To create one: nothing"),
     responses(
         (status = 201, description = "The upload was created or completed", body = BegunOrWritten,
             headers(("Holdfast-Context" = String, description = "If completed: causal context for the next write"))),
-        BodyFaults, NoSuchUpload, AnyConflict, WriteFaults,
+        BodyFaults, ConditionFaults, AnyConflict, WriteFaults,
     )
 )]
 pub(super) async fn begin_or_complete(
@@ -237,9 +240,13 @@ pub(super) async fn begin_or_complete(
 ) -> ApiResult {
     let (head, body) = request.into_parts();
     let chosen: Chosen = document(body).await?;
+    let conditions = WriteConditions::from_headers(&head.headers)?;
     if let Some(upload) = begun.upload.as_deref() {
-        refuse_unkept(&head.headers, |_| false)?;
-        return complete(&app, target, wanted(Some(upload))?, chosen).await;
+        refuse_unkept(&head.headers, |name| matches!(name, "if-match" | "if-none-match"))?;
+        return complete(&app, target, wanted(Some(upload))?, chosen, conditions).await;
+    }
+    if !conditions.is_empty() {
+        return Err(misplaced("a condition before the completion"));
     }
     if !chosen.parts.is_empty() {
         return Err(Problem::bad_request(
@@ -362,7 +369,13 @@ pub(super) async fn give_up(
     }))
 }
 
-async fn complete(app: &RestState, target: Target, id: UploadId, mut chosen: Chosen) -> ApiResult {
+async fn complete(
+    app: &RestState,
+    target: Target,
+    id: UploadId,
+    mut chosen: Chosen,
+    conditions: WriteConditions,
+) -> ApiResult {
     let bucket = app.backend.bucket(&target.bucket).await?;
     let object = app.backend.object(&bucket, &target.key);
     chosen.parts.sort_by_key(|part| part.number);
@@ -372,7 +385,7 @@ async fn complete(app: &RestState, target: Target, id: UploadId, mut chosen: Cho
         checksums: Vec::new(),
     };
     let parts: Vec<_> = chosen.parts.into_iter().map(part).collect();
-    let outcome = object.join_parts(id, &parts).await?;
+    let outcome = object.join_parts(id, &parts, object.condition(conditions)).await?;
     Ok(written(StatusCode::CREATED, object, &outcome))
 }
 

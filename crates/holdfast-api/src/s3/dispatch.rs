@@ -9,7 +9,7 @@ use holdfast_core::ids::UploadId;
 use holdfast_core::request::{UploadPart, WantedBodies};
 use holdfast_node::client::CreateBucket;
 use holdfast_s3::checksum::Checksum;
-use holdfast_s3::error::S3Result;
+use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::documents::DeleteList;
 use holdfast_s3::operation::objects::ReadOptions;
@@ -17,11 +17,12 @@ use holdfast_s3::request::S3Head;
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
 use holdfast_s3::response::{S3Response, buckets, empty};
+use holdfast_s3::write_conditions::WriteConditions;
 use http::{HeaderValue, Response, StatusCode};
 
 use super::body::DecodedBody;
 use super::{S3App, errors};
-use crate::operations::{CommittedObject, FoundObject, ObjectRef, OperationError, WriteOptions};
+use crate::operations::{BackendResult, CommittedObject, FoundObject, ObjectRef, OperationError, WriteOptions};
 
 pub(super) struct Call {
     pub(super) app: Arc<S3App>,
@@ -31,7 +32,13 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) async fn run(&self, operation: S3Operation, mut body: DecodedBody) -> S3Result<Response<Body>> {
+    pub(super) async fn run(&self, operation: S3Operation, body: DecodedBody) -> S3Result<Response<Body>> {
+        let is_conditional = operation.is_conditional_write();
+        let result = self.dispatch(operation, body).await;
+        result.map_err(|error| errors::retry_conflict(error, &self.request, is_conditional))
+    }
+
+    async fn dispatch(&self, operation: S3Operation, mut body: DecodedBody) -> S3Result<Response<Body>> {
         let (S3App { backend, account, .. }, name) = (&*self.app, &self.request.bucket);
         let response = match operation {
             S3Operation::ListBuckets(query) => {
@@ -42,17 +49,14 @@ impl Call {
                     all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms)),
                 )
             }
-            S3Operation::CreateBucket { region } => {
+            S3Operation::CreateBucket { region, is_strict } => {
                 buckets::check_region(account, region.as_deref())?;
                 let new = CreateBucket {
                     owner: self.principal.clone(),
+                    strict: is_strict,
                     ..CreateBucket::default()
                 };
-                let outcome = backend
-                    .client
-                    .create_bucket(name, new)
-                    .await
-                    .map_err(OperationError::Write)?;
+                let outcome = backend.create_bucket(name, new).await?;
                 buckets::created(account, name, outcome.created)?
             }
             operation => {
@@ -71,31 +75,26 @@ impl Call {
         operation: S3Operation,
         body: &mut DecodedBody,
     ) -> S3Result<Response<Body>> {
-        let (
-            S3App {
-                backend,
-                account,
-                endpoint,
-                ..
-            },
-            request,
-            bucket,
-        ) = (&*self.app, &self.request, object.bucket);
-        let options = |operation| self.write_options(object, operation);
+        let (app, request, bucket) = (&*self.app, &self.request, object.bucket);
+        let (backend, account, endpoint) = (&app.backend, &app.account, &app.endpoint);
+        let options = |operation, conditions| self.write_options(object, operation, conditions);
         let response = match operation {
             S3Operation::ReadObject(options) => return read(object, options).await,
-            S3Operation::PutObject(headers) => {
-                object_result(&object.put(body.incoming(), headers, options("PutObject")).await?).put()
+            S3Operation::PutObject(headers, conditions) => {
+                let options = options("PutObject", conditions);
+                object_result(&object.put(body.incoming(), headers, options).await?).put()
             }
             S3Operation::PostObject(headers, success) => {
-                let written = object.put(body.incoming(), headers, options("PutObject")).await?;
+                let options = options("PutObject", WriteConditions::default());
+                let written = object.put(body.incoming(), headers, options).await?;
                 object_result(&written).posted(request, request.object_url(endpoint), &success)
             }
-            S3Operation::CopyObject(source, changes) => {
-                object_result(&object.copy(&source, changes, options("CopyObject")).await?).copied()
+            S3Operation::CopyObject(source, changes, conditions) => {
+                object_result(&object.copy(&source, changes, options("CopyObject", conditions)).await?).copied()
             }
-            S3Operation::DeleteObject => {
-                object.delete(options("DeleteObject")).await?;
+            S3Operation::DeleteObject(conditions) => {
+                let result = object.delete(options("DeleteObject", conditions.clone())).await;
+                deleted(result.map(drop), &conditions)?;
                 empty(StatusCode::NO_CONTENT)
             }
             S3Operation::DeleteObjects(list) => self.delete_many(bucket, list).await,
@@ -122,14 +121,14 @@ impl Call {
                     whole.checksum.as_ref(),
                 )
             }
-            S3Operation::AbortMultipartUpload(upload) => {
-                object.abort_upload(UploadId(upload.id)).await?;
+            S3Operation::AbortMultipartUpload(upload, initiated_s) => {
+                abort(object, UploadId(upload.id), initiated_s).await?;
                 empty(StatusCode::NO_CONTENT)
             }
             S3Operation::ListObjects(query) => self.app.list_objects(bucket, &query).await?,
             S3Operation::ListMultipartUploads(query) => self.app.list_uploads(bucket, &query).await?,
             S3Operation::ListParts(upload, query) => self.app.list_parts(object, upload, query).await?,
-            S3Operation::HeadBucket => buckets::head(account),
+            S3Operation::HeadBucket => buckets::head(account, bucket.settings.strict),
             S3Operation::GetBucketLocation => buckets::location(account),
             S3Operation::DeleteBucket => {
                 backend
@@ -151,23 +150,53 @@ impl Call {
     }
 
     /// SDKs send one invocation id with every attempt of a call (rule D7).
-    fn write_options(&self, object: ObjectRef<'_>, operation: &str) -> WriteOptions {
+    fn write_options(&self, object: ObjectRef<'_>, operation: &str, conditions: WriteConditions) -> WriteOptions {
         let invocation = self.request.head.headers.get("amz-sdk-invocation-id");
-        object.write_options(&self.principal, operation, invocation.map(HeaderValue::as_bytes))
+        WriteOptions {
+            condition: object.s3_condition(conditions),
+            ..object.write_options(&self.principal, operation, invocation.map(HeaderValue::as_bytes))
+        }
     }
 
     async fn delete_many(&self, bucket: &Bucket, mut list: DeleteList) -> S3Response {
         let backend = &self.app.backend;
         let accepted: Vec<_> = list.entries.iter_mut().filter(|entry| entry.error.is_none()).collect();
-        let options = |key| self.write_options(backend.object(bucket, key), "DeleteObject");
-        let keys = accepted
-            .iter()
-            .map(|entry| (entry.key.clone(), options(&entry.key)))
-            .collect();
+        let keys = accepted.iter().enumerate().map(|(index, entry)| {
+            // A key may stand in the list twice. With two conditions, that makes two writes.
+            let operation = if entry.conditions.is_empty() {
+                "DeleteObject"
+            } else {
+                &format!("DeleteObjects {index}")
+            };
+            let options = self.write_options(backend.object(bucket, &entry.key), operation, entry.conditions.clone());
+            (entry.key.clone(), options)
+        });
+        let keys = keys.collect();
         for (result, entry) in backend.delete_many(bucket, keys).await.into_iter().zip(accepted) {
-            entry.error = result.err().map(Into::into);
+            let error = deleted(result, &entry.conditions).err();
+            entry.error = error.map(|error| errors::retry_conflict(error, &self.request, !entry.conditions.is_empty()));
         }
         writes::deleted(&list)
+    }
+}
+
+/// As in AWS, a missing object fails a condition on the ETag, but none on the size or the time.
+fn deleted(result: BackendResult<()>, conditions: &WriteConditions) -> S3Result<()> {
+    match result {
+        Err(OperationError::NoSuchKey(_)) if conditions.if_match.is_none() => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// As in AWS, a conditional abort of a missing upload succeeds.
+async fn abort(object: ObjectRef<'_>, id: UploadId, initiated_s: Option<u64>) -> S3Result<()> {
+    let Some(initiated_s) = initiated_s else {
+        return Ok(object.abort_upload(id).await?);
+    };
+    let result: S3Result<()> = object.abort_upload_begun_at(id, initiated_s).await.map_err(Into::into);
+    match result {
+        Err(error) if error.code == ErrorCode::NoSuchUpload => Ok(()),
+        result => result,
     }
 }
 

@@ -3,17 +3,21 @@
 //! If a retry can help, the status is 503. SDKs then retry with the same invocation id, which
 //! continues the same write (rule D7). The message says whether anything may have changed.
 
+use holdfast_core::condition::Unmet;
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::client::DeleteBucketFault;
 use holdfast_s3::error::ErrorCode::{
-    BadDigest, BucketNotEmpty, EntityTooSmall, InternalError, InvalidArgument, InvalidPart, InvalidPartOrder,
-    InvalidRequest, MalformedXML, NoSuchBucket, NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable,
-    SlowDown,
+    BadDigest, BucketNotEmpty, ConditionalRequestConflict, EntityTooSmall, InternalError, InvalidArgument,
+    InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML, NoSuchBucket, NoSuchKey,
+    OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
 };
 use holdfast_s3::error::S3Error;
+use holdfast_s3::request::S3Head;
 
 use crate::operations::OperationError;
 use crate::serve::BodyError;
+
+const CONTENDED: &str = "Other writes of this key came first until the deadline. Please try again";
 
 impl From<OperationError> for S3Error {
     fn from(error: OperationError) -> Self {
@@ -32,6 +36,8 @@ impl From<OperationError> for S3Error {
             E::WrongLength => return Self::incomplete_body(),
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
             E::PreconditionFailed => return Self::precondition_failed(),
+            // Clients take `BucketAlreadyOwnedByYou` for success.
+            E::BucketNotStrict(_) => InvalidBucketState,
             E::Stalled => RequestTimeout,
             E::ShuttingDown => ServiceUnavailable,
             E::SourceRange { .. } => InvalidArgument,
@@ -66,6 +72,27 @@ pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
     }
 }
 
+/// Turns a 409 for contention into a 503, unless this is the first attempt at a conditional write.
+/// A 409 tells the program that its call has failed, but an earlier attempt may yet take effect.
+/// And a program that sets no condition expects no 409, while its SDK retries a 503.
+pub(super) fn retry_conflict(error: S3Error, request: &S3Head, is_conditional: bool) -> S3Error {
+    let is_later = |field: &str| {
+        field
+            .trim()
+            .strip_prefix("attempt=")
+            .is_some_and(|number| number != "1")
+    };
+    let is_retry = || {
+        request
+            .header("amz-sdk-request")
+            .is_some_and(|fields| fields.split(';').any(is_later))
+    };
+    if error.code == ConditionalRequestConflict && (!is_conditional || is_retry()) {
+        return ServiceUnavailable.because(format!("{CONTENDED}."));
+    }
+    error
+}
+
 fn write_failed(error: &WriteError) -> S3Error {
     let (code, why): (_, &str) = match &error.fault {
         WriteFault::Unavailable { needed, reached, .. } => (
@@ -87,6 +114,19 @@ fn write_failed(error: &WriteError) -> S3Error {
         WriteFault::CommitDeadlinePassed => (RequestTimeout, "The write took too long. Please send it again"),
         WriteFault::Overloaded => (SlowDown, "Please reduce your request rate"),
         WriteFault::NoSuchUpload => return S3Error::no_such_upload(),
+        WriteFault::Unmet(Unmet::OtherObject) => return S3Error::precondition_failed(),
+        WriteFault::Unmet(Unmet::NoObject) => return NoSuchKey.because("The specified key does not exist."),
+        WriteFault::Contended if error.state == StateChange::Unchanged => (ConditionalRequestConflict, CONTENDED),
+        WriteFault::Contended => (ServiceUnavailable, CONTENDED),
+        WriteFault::NeedsUpgrade => (
+            ServiceUnavailable,
+            "A node runs a release without conditional writes and strict buckets. Upgrade all nodes",
+        ),
+        WriteFault::BucketDeleting => (
+            ServiceUnavailable,
+            "A request to delete the bucket is in progress. Please try again",
+        ),
+        WriteFault::BucketDeleted => (NoSuchBucket, "The bucket has been deleted"),
     };
     code.because(match error.state {
         StateChange::Unchanged => format!("{why}; nothing was changed."),

@@ -142,7 +142,9 @@ impl S3App {
             request,
             principal: signature.key_id,
         };
-        if matches!(operation, S3Operation::CopyObject(..) | S3Operation::UploadPartCopy(..)) {
+        // A client that looks at the status only would take an early 200 for a race that it has won.
+        let is_copy = matches!(operation, S3Operation::CopyObject(..) | S3Operation::UploadPartCopy(..));
+        if is_copy && !operation.is_conditional_write() {
             let copy = Box::pin(async move { call.run(operation, body).await });
             return long_copy::respond(copy, log.path().to_owned(), log.request_id().to_owned()).await;
         }

@@ -55,7 +55,7 @@ impl Inner {
             }
             let Core { node, engine } = &mut *core;
             is_gossip |= is_timer && node.next_operation_us().is_none();
-            engine.set_deleting(super::deletion::may_delete(&input));
+
             node.handle(self.now(), input, engine, &mut effects);
             if engine.has_failed() {
                 // The core takes a write for done that may have failed, so none of its effects may

@@ -3,7 +3,7 @@
 use std::sync::{MutexGuard, PoisonError};
 
 use holdfast_core::event::{ClusterEvent, SIBLINGS_MANY};
-use holdfast_core::ids::NodeId;
+use holdfast_core::ids::{NodeId, ObjectKey};
 use tokio::sync::broadcast;
 
 use super::{Inner, RunningNode};
@@ -87,6 +87,7 @@ impl Inner {
                      nodes"
                 );
             }
+            ClusterEvent::RegisterDamaged { of } => log_register_damaged(of),
             ClusterEvent::RepairBegun => {
                 tracing::info!("a repair has started: this node checks everything that it holds")
             }
@@ -115,6 +116,15 @@ impl Inner {
             | ClusterEvent::SiblingsResolved { .. } => {}
         }
     }
+}
+
+fn log_register_damaged(of: &ObjectKey) {
+    tracing::error!(
+        key = of.key,
+        bucket = %of.bucket,
+        "this node's votes on the conditional writes of a key are damaged. It copies them from the other replicas \
+         30 s after a write of the key has met the damage, and does not vote on the key until then. Check the disk"
+    );
 }
 
 fn log_repair_ended(damaged: u64, differences: u64, healed: u64, unhealed: u64) {

@@ -12,7 +12,6 @@ mod address_book;
 mod cluster_spec;
 mod config;
 mod datagram;
-mod deletion;
 mod direct_transfers;
 mod driver;
 mod events;

@@ -118,6 +118,7 @@ async fn a_gateway_reads_and_writes_like_a_node() {
         },
         w: None,
         wait_all: false,
+        condition: None,
     };
     let outcome = client.put(RequestId(7), put.clone()).await.expect("written");
     let again = client.put(RequestId(7), put).await.expect("written");

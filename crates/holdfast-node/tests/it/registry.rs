@@ -127,7 +127,10 @@ async fn buckets_and_keys_are_listed_in_order() {
     assert!(listed.iter().map(|bucket| &bucket.name).eq(left), "{listed:?}");
 
     for number in 0..40 {
-        node.client().put_access_key(key(number)).await.expect("written");
+        node.client()
+            .create_access_key_once(key(number))
+            .await
+            .expect("written");
     }
     let mut ids: Vec<String> = (0..40).map(key_id).collect();
     ids.sort();
@@ -163,6 +166,7 @@ async fn write_row(node: &RunningNode, row_key: String, row: Vec<u8>) {
         },
         w: None,
         wait_all: false,
+        condition: None,
     };
     node.client().put(RequestId(1), put).await.expect("written");
 }
@@ -195,7 +199,10 @@ async fn extensions_of_a_newer_version_survive_an_update() {
         .expect("read")
         .expect("there");
     changed.state = KeyState::Disabled;
-    node.client().put_access_key(changed.clone()).await.expect("written");
+    node.client()
+        .change_access_key(&changed.id, |_| Some(changed.clone()))
+        .await
+        .expect("written");
     let row = decode_entry_row(read_row(&node, access_key_row_key(&key_id(1))).await).expect("readable");
     assert_eq!(row.entry, RegistryEntry::Key(changed));
     assert_eq!(&row.extensions[..], b"from the future");
@@ -225,7 +232,10 @@ async fn entries_that_cannot_be_read_are_counted() {
 async fn a_key_that_can_no_longer_be_read_is_not_used_from_memory() {
     let scratch = TestDirectory::new();
     let node = first_of(&scratch, 1).await;
-    node.client().put_access_key(key(1)).await.expect("written");
+    node.client()
+        .change_access_key(&key_id(1), |_| Some(key(1)))
+        .await
+        .expect("written");
     assert_eq!(node.client().access_key(&key_id(1)).await, Ok(Some(key(1))));
     write_row(&node, access_key_row_key(&key_id(1)), vec![99, 1, 2, 3]).await;
     assert_eq!(node.client().access_key(&key_id(1)).await, Err(ReadFault::Damaged));

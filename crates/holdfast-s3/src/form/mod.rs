@@ -129,6 +129,7 @@ impl FormFields {
         for (name, value) in &self.0 {
             let name = match name.as_str() {
                 "acl" => "x-amz-acl",
+                "if-match" | "if-none-match" => return Err(S3Error::not_implemented(&format!("A form with {name}"))),
                 "tagging" if !has_no_tags(value) => "x-amz-tagging",
                 name => name,
             };

@@ -1,6 +1,6 @@
 //! Parses requests that have an XML document.
 
-use super::{S3Operation, boolean, check_version, objects};
+use super::{MODE_HEADER, S3Operation, boolean, check_version, objects};
 use crate::checksum::{Algorithm, Checksum, ChecksumType, TYPE_HEADER};
 use crate::digests::declared_checksum;
 use crate::error::ErrorCode::InvalidRequest;
@@ -9,12 +9,27 @@ use crate::limits::PAGE_ENTRIES_MAX;
 use crate::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::preconditions::unquoted;
 use crate::request::S3Head;
+use crate::write_conditions::{WriteConditions, parse_size, parse_time};
 use crate::xml::{self, Element, malformed};
 use crate::{headers, names};
 
-pub(crate) fn create_bucket(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+    let is_strict = match request.header(MODE_HEADER).as_deref() {
+        None | Some("available") => false,
+        Some("strict") => true,
+        Some(other) => {
+            return Err(S3Error::invalid_argument(
+                MODE_HEADER,
+                other,
+                "must be strict or available",
+            ));
+        }
+    };
     if document.is_empty() {
-        return Ok(S3Operation::CreateBucket { region: None });
+        return Ok(S3Operation::CreateBucket {
+            region: None,
+            is_strict,
+        });
     }
     let mut root = xml::parse(document, "CreateBucketConfiguration")?;
     for name in ["Location", "Bucket", "Tags"] {
@@ -28,6 +43,7 @@ pub(crate) fn create_bucket(_: &S3Head, document: &[u8]) -> S3Result<S3Operation
     root.finish()?;
     Ok(S3Operation::CreateBucket {
         region: region.filter(|region| !region.is_empty()),
+        is_strict,
     })
 }
 
@@ -43,6 +59,7 @@ pub struct DeleteList {
 pub struct DeleteEntry {
     pub key: String,
     pub version: Option<String>,
+    pub conditions: WriteConditions,
     /// Why the key is not deleted. An entry that is refused has this from the start.
     pub error: Option<S3Error>,
 }
@@ -75,16 +92,23 @@ pub(crate) fn delete_objects(request: &S3Head, document: &[u8]) -> S3Result<S3Op
 fn delete_entry(mut object: Element) -> S3Result<DeleteEntry> {
     let key = object.take_required("Key")?;
     let version = object.take_text("VersionId")?.filter(|id| !id.is_empty());
-    let mut error = names::check_key(&key)
-        .and(check_version(version.as_deref(), true))
-        .err();
-    for condition in ["ETag", "LastModifiedTime", "Size"] {
-        if object.take_text(condition)?.is_some() {
-            error = Some(S3Error::not_implemented("A conditional delete"));
-        }
-    }
+    let (etag, size) = (object.take_text("ETag")?, object.take_text("Size")?);
+    let modified = object.take_text("LastModifiedTime")?;
     object.finish()?;
-    Ok(DeleteEntry { key, version, error })
+    let checked = names::check_key(&key).and(check_version(version.as_deref(), true));
+    let conditions = checked.and_then(|()| {
+        Ok(WriteConditions {
+            size: parse_size("Size", size.as_deref())?,
+            modified_s: parse_time("LastModifiedTime", modified.as_deref())?,
+            ..WriteConditions::on_etags(etag.as_deref(), None)?
+        })
+    });
+    Ok(DeleteEntry {
+        key,
+        version,
+        error: conditions.as_ref().err().cloned(),
+        conditions: conditions.unwrap_or_default(),
+    })
 }
 
 pub(crate) fn complete_upload(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
@@ -105,6 +129,7 @@ pub(crate) fn complete_upload(request: &S3Head, document: &[u8]) -> S3Result<S3O
     let completion = UploadCompletion {
         parts: parts.into_iter().map(completed_part).collect::<S3Result<_>>()?,
         size: size.transpose()?,
+        conditions: WriteConditions::from_headers(&request.head.headers)?,
         checksum: declared_checksum(&request.head.headers)?,
         checksum_type: request
             .header(TYPE_HEADER)

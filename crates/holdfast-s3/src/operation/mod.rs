@@ -10,9 +10,13 @@ use crate::checksum::UploadChecksum;
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::form::FormSuccess;
 use crate::multipart::{UploadCompletion, UploadName};
+use crate::write_conditions::WriteConditions;
 use documents::DeleteList;
 use listings::{BucketsQuery, ObjectsQuery, PartsQuery, UploadsQuery};
 use objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
+
+/// Holdfast's own header for the mode of a bucket: `strict` or `available`.
+pub(crate) const MODE_HEADER: &str = "x-holdfast-mode";
 
 /// An operation with all its inputs but the body. Lists of pairs are the headers to store.
 #[derive(Debug)]
@@ -20,29 +24,45 @@ pub enum S3Operation {
     ListBuckets(BucketsQuery),
     CreateBucket {
         region: Option<String>,
+        is_strict: bool,
     },
     HeadBucket,
     DeleteBucket,
     GetBucketLocation,
     /// Both versions of ListObjects, and ListObjectVersions.
     ListObjects(ObjectsQuery),
-    PutObject(Vec<(String, String)>),
+    PutObject(Vec<(String, String)>, WriteConditions),
     PostObject(Vec<(String, String)>, FormSuccess),
     /// GetObject or HeadObject.
     ReadObject(ReadOptions),
     GetObjectAttributes(AttributesQuery),
-    CopyObject(CopyFrom, CopyChanges),
-    DeleteObject,
+    CopyObject(CopyFrom, CopyChanges, WriteConditions),
+    DeleteObject(WriteConditions),
     DeleteObjects(DeleteList),
     CreateMultipartUpload(Vec<(String, String)>, Option<UploadChecksum>),
     UploadPart(UploadName, u16),
     UploadPartCopy(UploadName, u16, CopyFrom, Option<Range<u64>>),
     CompleteMultipartUpload(UploadName, UploadCompletion),
-    AbortMultipartUpload(UploadName),
+    /// With the Unix second in which the upload must have begun.
+    AbortMultipartUpload(UploadName, Option<u64>),
     ListParts(UploadName, PartsQuery),
     ListMultipartUploads(UploadsQuery),
     /// Reads or removes a setting that Holdfast does not have.
     Unset(Unset),
+}
+
+impl S3Operation {
+    /// Whether the operation writes one object under a condition.
+    #[must_use]
+    pub const fn is_conditional_write(&self) -> bool {
+        match self {
+            Self::PutObject(_, conditions)
+            | Self::CopyObject(_, _, conditions)
+            | Self::DeleteObject(conditions)
+            | Self::CompleteMultipartUpload(_, UploadCompletion { conditions, .. }) => !conditions.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 /// AWS's answer for a setting that was never made. Clients that ask before they act can go on.

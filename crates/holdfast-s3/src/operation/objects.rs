@@ -13,6 +13,7 @@ use crate::object_headers::{self, WEBSITE_REDIRECT};
 use crate::preconditions::Preconditions;
 use crate::range::ByteRange;
 use crate::request::{S3Head, header_line};
+use crate::write_conditions::{WriteConditions, parse_time};
 use crate::{names, table, url};
 
 /// The inputs of GetObject and HeadObject.
@@ -88,7 +89,15 @@ pub(crate) fn attributes(request: &S3Head) -> S3Result<S3Operation> {
 }
 
 pub(crate) fn put(request: &S3Head) -> S3Result<S3Operation> {
-    object_headers::from_request(&request.head.headers).map(S3Operation::PutObject)
+    let headers = &request.head.headers;
+    Ok(S3Operation::PutObject(
+        object_headers::from_request(headers)?,
+        WriteConditions::from_headers(headers)?,
+    ))
+}
+
+pub(crate) fn delete(request: &S3Head) -> S3Result<S3Operation> {
+    WriteConditions::of_deletion(&request.head.headers).map(S3Operation::DeleteObject)
 }
 
 /// The source of a copy.
@@ -165,7 +174,8 @@ pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
             .map(Algorithm::from_name)
             .transpose()?,
     };
-    Ok(S3Operation::CopyObject(source, options))
+    let conditions = WriteConditions::from_headers(&request.head.headers)?;
+    Ok(S3Operation::CopyObject(source, options, conditions))
 }
 
 pub(crate) fn create_upload(request: &S3Head) -> S3Result<S3Operation> {
@@ -211,5 +221,7 @@ pub(crate) fn copy_part(request: &S3Head) -> S3Result<S3Operation> {
 }
 
 pub(crate) fn abort_upload(request: &S3Head) -> S3Result<S3Operation> {
-    upload(request).map(S3Operation::AbortMultipartUpload)
+    const INITIATED: &str = "x-amz-if-match-initiated-time";
+    let initiated_s = parse_time(INITIATED, request.header(INITIATED).as_deref())?;
+    Ok(S3Operation::AbortMultipartUpload(upload(request)?, initiated_s))
 }

@@ -7,8 +7,8 @@ use super::{Account, S3Response, document, empty};
 use crate::error::ErrorCode::{BucketAlreadyOwnedByYou, IllegalLocationConstraintException};
 use crate::error::S3Result;
 use crate::headers;
-use crate::operation::Unset;
 use crate::operation::listings::BucketsQuery;
+use crate::operation::{MODE_HEADER, Unset};
 
 /// In this region, buckets have no location constraint, and creating one's bucket again succeeds.
 const CLASSIC_REGION: &str = "us-east-1";
@@ -39,9 +39,11 @@ pub fn created(account: &Account, bucket: &str, is_new: bool) -> S3Result<S3Resp
 }
 
 #[must_use]
-pub fn head(account: &Account) -> S3Response {
+pub fn head(account: &Account, is_strict: bool) -> S3Response {
     let mut response = empty(StatusCode::OK);
     headers::set(response.headers_mut(), "x-amz-bucket-region", &account.region);
+    let mode = if is_strict { "strict" } else { "available" };
+    headers::set(response.headers_mut(), MODE_HEADER, mode);
     response
 }
 

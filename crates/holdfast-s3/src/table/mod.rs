@@ -118,7 +118,11 @@ impl OperationRow {
 
     fn check_parameter(&self, name: &str, value: &str) -> S3Result<()> {
         let is_read = matches!(self.method, "GET" | "HEAD");
-        if self.accepts(name, value)
+        if !is_read && name.starts_with("if-") && self.accepts(name, value) {
+            Err(S3Error::not_implemented(&format!(
+                "{name} as a parameter instead of a header"
+            )))
+        } else if self.accepts(name, value)
             || name
                 .get(..6)
                 .is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-"))

@@ -28,7 +28,7 @@ pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=
 /// Headers that ask for features which Holdfast does not have.
 pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
     x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
-    x-amz-bucket-* x-amz-bypass-governance-retention x-amz-mfa x-amz-if-match-* x-amz-write-offset-bytes \
+    x-amz-bucket-* x-amz-bypass-governance-retention x-amz-mfa x-amz-write-offset-bytes \
     x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner";
 /// All other `x-amz-` headers that S3 defines for an operation.
 pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-confirm-remove-self-bucket-access \
@@ -36,15 +36,16 @@ pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-conf
     x-amz-mp-object-size x-amz-object-* x-amz-optional-object-attributes x-amz-part-number-marker \
     x-amz-rename-source* x-amz-request-route x-amz-request-token x-amz-sdk-checksum-algorithm \
     x-amz-skip-destination-validation x-amz-tagging-directive x-amz-transition-default-minimum-object-size \
-    x-amz-website-redirect-location";
+    x-amz-website-redirect-location x-amz-if-match-*";
 
 const METADATA: &str = "cache-control content-disposition content-encoding content-language content-type expires \
     x-amz-meta-* x-amz-website-redirect-location";
 const CHECKSUMS: &str = "content-md5 x-amz-checksum-crc* x-amz-checksum-sha* x-amz-checksum-md5 x-amz-checksum-xxhash*";
 const ALGORITHM: &str = "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm";
 const CONDITIONS: &str = "if-match if-none-match if-modified-since if-unmodified-since";
+const ETAG_CONDITIONS: &str = "if-match if-none-match";
 /// A put of a range would replace the whole object by that range (RFC 9110 §14.5).
-const NOT_ON_WRITES: &str = "if-match if-none-match if-modified-since if-unmodified-since content-range";
+const NOT_ON_WRITES: &str = "if-modified-since if-unmodified-since content-range";
 const SOURCE: &str = "x-amz-copy-source-if-*";
 const READ: &[&str] = &[
     CONDITIONS,
@@ -60,7 +61,7 @@ const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configura
 
 pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
     .with_body(BodyKind::Data)
-    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM])
+    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM, ETAG_CONDITIONS])
     .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive"])
     .refuses(NOT_ON_WRITES);
 
@@ -78,9 +79,10 @@ pub(super) const ROWS: &[OperationRow] = &[
         .ignores(&[REPEATED, "x-amz-checksum-type"]).refuses(CONDITIONS),
     document("CompleteMultipartUpload", ("POST", Object, "uploadId"), documents::complete_upload)
         .with_body(BodyKind::PartList)
-        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*"])
-        .ignores(&[REPEATED, ALGORITHM]).refuses(CONDITIONS),
-    row("AbortMultipartUpload", ("DELETE", Object, "uploadId"), objects::abort_upload).refuses(CONDITIONS),
+        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*", ETAG_CONDITIONS])
+        .ignores(&[REPEATED, ALGORITHM]).refuses("if-modified-since if-unmodified-since"),
+    row("AbortMultipartUpload", ("DELETE", Object, "uploadId"), objects::abort_upload)
+        .keeps(&["x-amz-if-match-initiated-time"]).refuses(CONDITIONS),
     row("ListParts", ("GET", Object, "uploadId"), listings::parts)
         .keeps(&["max-parts part-number-marker"]).ignores(&["encoding-type"]),
     row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
@@ -96,16 +98,16 @@ pub(super) const ROWS: &[OperationRow] = &[
     row("GetObject", ("GET", Object, ""), objects::read).keeps(READ),
     row("HeadObject", ("HEAD", Object, ""), objects::read).keeps(READ),
     row("CopyObject", ("PUT", Object, "x-amz-copy-source"), objects::copy)
-        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm"])
+        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm", ETAG_CONDITIONS])
         .ignores(&["x-amz-tagging-directive=COPY x-amz-tagging-directive=REPLACE",
             "x-amz-object-annotation-directive=COPY x-amz-object-annotation-directive=EXCLUDE"])
         .refuses(NOT_ON_WRITES),
     PUT_OBJECT,
-    row("DeleteObject", ("DELETE", Object, ""), |_| Ok(S3Operation::DeleteObject))
-        .keeps(&["versionId"]).refuses(CONDITIONS),
+    row("DeleteObject", ("DELETE", Object, ""), objects::delete)
+        .keeps(&["versionId if-match x-amz-if-match-size x-amz-if-match-last-modified-time"])
+        .refuses("if-none-match if-modified-since if-unmodified-since"),
     document("DeleteObjects", ("POST", Bucket, "delete"), documents::delete_objects)
-        .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId Quiet"])
-        .refuses("if-* ETag LastModifiedTime Size"),
+        .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId ETag LastModifiedTime Size Quiet"]).refuses("if-*"),
     // The fields of a form are held to the row of PutObject.
     row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
 
@@ -154,7 +156,7 @@ pub(super) const ROWS: &[OperationRow] = &[
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
         .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
-        .keeps(&["LocationConstraint", CHECKSUMS, ALGORITHM])
+        .keeps(&["LocationConstraint x-holdfast-mode", CHECKSUMS, ALGORITHM])
         .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-object-ownership=BucketOwnerEnforced",
             "x-amz-bucket-namespace=global"])
         .refuses("Location Bucket Tags"),

@@ -225,7 +225,7 @@ fn headers() {
             .is_some_and(|query| query.starts_with("partNumber="));
         match read_twice(random, head, b"") {
             None => return false,
-            Some((_, S3Operation::PutObject(_) | S3Operation::CopyObject(..), _)) => assert!(!names_a_part),
+            Some((_, S3Operation::PutObject(..) | S3Operation::CopyObject(..), _)) => assert!(!names_a_part),
             Some((_, S3Operation::ReadObject(options), _)) => {
                 let size = random.below(8) as u64;
                 let object = ObjectDescription {
