@@ -21,6 +21,9 @@ pub struct BucketSettings {
     pub w: u8,
     /// Whether stand-ins may take writes for homes that are down (sloppy quorum, Dynamo §4.6).
     pub sloppy: bool,
+    /// Every write is a round, and every read is linearizable (rule C5). Never changes, and excludes
+    /// `sloppy`.
+    pub strict: bool,
 }
 
 /// What a read returns when a key has concurrent versions (rule B1).
@@ -50,6 +53,8 @@ pub struct Bucket {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BucketState {
     Live,
+    /// The bucket exists, but takes no new objects while a deletion looks into it (rule B5).
+    Deleting,
     Deleted,
 }
 

@@ -72,7 +72,16 @@ pub const SCRUB_EVERY_MS: u64 = 30 * 24 * 3_600_000;
 /// [`NodeConfig::dead_wait_ms`]: once a day.
 const SWEEP_WAITS: u64 = 24;
 
+/// Far longer than a vote takes on a slow disk.
+const VOTE_LIFE_MS: u64 = 10_000;
+
 impl NodeConfig {
+    /// How long a coordinator counts the votes that it has asked for, in milliseconds. It is at most
+    /// a message life, so the wait after a lost disk covers it (rules C6, S2).
+    pub(crate) fn vote_life_ms(&self) -> u64 {
+        self.message_life_ms.min(VOTE_LIFE_MS)
+    }
+
     /// Time between two sweeps, in milliseconds.
     pub(crate) const fn sweep_ms(&self) -> u64 {
         self.dead_wait_ms.saturating_mul(SWEEP_WAITS)

@@ -69,6 +69,9 @@ pub enum ClusterEvent {
         /// The other homes with damaged copies.
         nodes: Vec<NodeId>,
     },
+    /// This node cannot read its register of a key. It takes no part in the key's rounds until it has
+    /// copied the register from other homes (rule C6).
+    RegisterDamaged { of: ObjectKey },
     /// A repair that an operator asked for has begun on this node.
     RepairBegun,
     /// The repair has ended.

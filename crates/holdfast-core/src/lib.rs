@@ -19,6 +19,7 @@ pub mod announcement;
 pub mod bucket;
 pub mod chord;
 pub mod codec;
+pub mod condition;
 pub mod config;
 pub mod content;
 pub mod context;
@@ -33,6 +34,7 @@ pub mod planted;
 pub mod quorum;
 mod random;
 pub mod record;
+pub mod register;
 pub mod registry;
 pub mod repair;
 pub mod route_reply;
@@ -44,7 +46,9 @@ pub mod time;
 pub mod effect;
 pub mod message;
 mod operation;
+pub mod registry_change;
 pub mod request;
+pub mod round_message;
 pub mod wire;
 
 // Membership: which nodes there are, and which can be used.

@@ -3,6 +3,7 @@
 //! Every message is idempotent, so a lost one is sent again and a doubled one does no harm. A reply
 //! names the operation that asked; if that has ended, the reply is ignored.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use crate::ids::{BucketId, ChunkId, ClusterId, Dot, NodeId, Partition, Position,
 use crate::place::Place;
 use crate::record::Record;
 use crate::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
+use crate::round_message::{RoundReply, RoundRequest};
 use crate::route_reply::RouteReply;
 use crate::storage::{ChunkHeader, Space};
 use crate::wire::encoded::EncodedRecord;
@@ -232,6 +234,13 @@ pub enum Message {
     GcRequest { op: OpId, ask: GcRequest },
     /// The answer.
     GcReply { op: OpId, result: Result<GcReply, Refusal> },
+    /// A step of a round (rule C1).
+    Round { op: OpId, ask: Box<RoundRequest> },
+    /// The answer, once the step is synced.
+    RoundReply {
+        op: OpId,
+        result: Result<RoundReply, Refusal>,
+    },
 }
 
 impl Message {
@@ -242,7 +251,12 @@ impl Message {
     pub(crate) const fn carries_records(&self) -> bool {
         matches!(
             self,
-            Self::Write(_) | Self::WriteMultipart { .. } | Self::ReadReply { .. } | Self::ReadMultipartReply { .. }
+            Self::Write(_)
+                | Self::WriteMultipart { .. }
+                | Self::ReadReply { .. }
+                | Self::ReadMultipartReply { .. }
+                | Self::Round { .. }
+                | Self::RoundReply { .. }
         )
     }
 }
@@ -320,6 +334,9 @@ pub enum Refusal {
     /// The disk may have forgotten acknowledged writes (rules S1, S2). What the node was sent to
     /// store, it may have stored.
     Abstains,
+    /// The bucket takes no new objects while a deletion looks into it (rule B5).
+    BucketDeleting,
+    BucketDeleted,
 }
 
 /// What is wanted of each index shard (rule Q4).

@@ -62,6 +62,36 @@ pub enum Planted {
     RefutationLeftOut,
     /// F3: a node believes that a member is down because one other node says so.
     HearsayBelieved,
+    /// C1: one home is enough for a round.
+    MajorityOfOne,
+    /// C1: a promise is answered before it is synced.
+    PromiseNotSynced,
+    /// C1: a node issues the ballots of an earlier run again.
+    BallotReused,
+    /// C1: a round ignores the proposals that homes have accepted.
+    ProposalLeftUnfinished,
+    /// C1: the next member votes in place of a home that is down.
+    StandInVotes,
+    /// C2: the version of a round has the actor and life of its coordinator.
+    RoundUsesOwnActor,
+    /// C3: a failed condition is told right after the prepare.
+    RefusalWithoutAccept,
+    /// C3: clients are answered as soon as the proposal is chosen.
+    AnswerBeforeCommit,
+    /// C4: a slow plain put writes once more above the round that has replaced it.
+    PutRisesAboveRound,
+    /// C5: a home answers a strict read while it has an unfinished proposal.
+    ReadIgnoresProposals,
+    /// C6: a home votes although it has lost its disk.
+    VoteWithoutRegisters,
+    /// C6: a home replaces a register while coordinators still count the votes that it has lost.
+    RejoinWithoutWait,
+    /// C7: a tombstone is collected although its key has a register.
+    TombstoneBesideRegister,
+    /// C8: a round takes a retry for a new write.
+    ReceiptsIgnored,
+    /// B5: homes take objects for a bucket that is being deleted.
+    ClosedBucketTakesWrites,
 }
 
 impl Planted {
@@ -92,6 +122,19 @@ impl Planted {
         Self::LostDiskAnswers,
         Self::RefutationLeftOut,
         Self::HearsayBelieved,
+    ];
+
+    /// The same for runs with clients that race by conditional writes.
+    pub const OF_ROUNDS: [Self; 9] = [
+        Self::MajorityOfOne,
+        Self::ProposalLeftUnfinished,
+        Self::StandInVotes,
+        Self::RefusalWithoutAccept,
+        Self::AnswerBeforeCommit,
+        Self::ReadIgnoresProposals,
+        Self::VoteWithoutRegisters,
+        Self::ReceiptsIgnored,
+        Self::ClosedBucketTakesWrites,
     ];
 
     #[must_use]

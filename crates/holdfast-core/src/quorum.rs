@@ -7,6 +7,12 @@ use alloc::vec::Vec;
 
 use crate::ids::NodeId;
 
+/// The least number of these many homes of which any two sets share a home.
+#[must_use]
+pub const fn majority(homes: usize) -> usize {
+    homes / 2 + 1
+}
+
 /// What is known of a home's answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Vote {

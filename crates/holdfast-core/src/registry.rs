@@ -1,7 +1,7 @@
 //! The registry of buckets and access keys (rules B1, B3): rows of the system bucket, which every
 //! node keeps in memory.
 //!
-//! A change is a quorum write to a majority of all members.
+//! `registry_change.rs` changes them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -63,6 +63,9 @@ pub const fn system_settings(members: usize) -> BucketSettings {
         w: majority,
         // Every member is a home, so no node could stand in.
         sloppy: false,
+        // Its changes have conditions instead, because a release without rounds must be able to
+        // read these settings. Its reads are strict all the same.
+        strict: false,
     }
 }
 
@@ -97,7 +100,7 @@ impl Registry {
     pub fn bucket(&self, name: &str) -> Option<&Arc<Bucket>> {
         self.buckets
             .get(name)
-            .filter(|bucket| bucket.state == BucketState::Live)
+            .filter(|bucket| bucket.state != BucketState::Deleted)
     }
 
     /// The bucket with this id, live or deleted. `None` for a bucket whose name was used again.
@@ -127,7 +130,9 @@ impl Registry {
     }
 
     pub fn buckets(&self) -> impl Iterator<Item = &Arc<Bucket>> {
-        self.buckets.values().filter(|bucket| bucket.state == BucketState::Live)
+        self.buckets
+            .values()
+            .filter(|bucket| bucket.state != BucketState::Deleted)
     }
 
     #[must_use]

@@ -1,11 +1,13 @@
 //! What clients ask of the cluster, and what they are told. An answer holds everything that its
 //! coordinator knows (rule Q1).
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::bucket::BucketSettings;
+use crate::condition::{Unmet, WriteCondition};
 use crate::content::{Manifest, StoredBody};
 use crate::context::Context;
 use crate::ids::{ChunkId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, UploadId};
@@ -64,6 +66,15 @@ pub struct Put {
     pub w: Option<u8>,
     /// Wait for every home until the deadline, not only for W.
     pub wait_all: bool,
+    pub condition: Option<Box<WriteCondition>>,
+}
+
+impl Put {
+    /// Whether a round decides the write (rule C1).
+    #[must_use]
+    pub const fn needs_round(&self) -> bool {
+        self.condition.is_some() || self.settings.strict
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -162,6 +173,7 @@ pub enum UploadStep {
         headers: Vec<(String, String)>,
         /// The chosen parts, in order.
         manifest: Manifest,
+        condition: Option<Box<WriteCondition>>,
     },
     /// Closes the upload without an object. Answered by [`Answer::UploadAborted`].
     Abort { id: UploadId },
@@ -389,6 +401,16 @@ pub enum WriteFault {
     /// The commit deadline of the body has passed (rule D10).
     CommitDeadlinePassed,
     Overloaded,
+    /// A round has found that the condition does not hold. That is final: no attempt at this request
+    /// has taken effect, and none will (rule C8).
+    Unmet(Unmet),
+    /// Other writers of the key came first until the deadline.
+    Contended,
+    /// The write needs a round, and a home runs a release without rounds (rule L8).
+    NeedsUpgrade,
+    /// The bucket is closed while a deletion looks into it (rule B5).
+    BucketDeleting,
+    BucketDeleted,
 }
 
 impl WriteFault {

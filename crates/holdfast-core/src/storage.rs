@@ -39,10 +39,16 @@ pub enum Space {
     /// A row per body that a version or upload left behind here, until its chunks are gone (rule
     /// D10).
     Dead = 9,
+    /// A row per key that has had a round: the ballots promised, accepted and committed (rule C1).
+    Registers = 10,
+    /// A row per key whose last accepted proposal is not committed here: the proposal.
+    Proposals = 11,
+    /// A row per request that a round has decided lately, beside its key (rule C8).
+    Receipts = 12,
 }
 
 impl Space {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 13] = [
         Self::Meta,
         Self::Rows,
         Self::Bodies,
@@ -53,6 +59,9 @@ impl Space {
         Self::HintBodies,
         Self::ChunkHints,
         Self::Dead,
+        Self::Registers,
+        Self::Proposals,
+        Self::Receipts,
     ];
 }
 
@@ -155,9 +164,13 @@ pub trait Storage {
     /// not.
     fn is_full(&self) -> bool;
 
-    /// Whether half of that reserve is gone, too. Then nothing is accepted that makes the disk
-    /// fuller, since a disk that cannot take its own journal stops the node.
+    /// Whether half of that reserve is gone, too. Then repairs are refused: deletions need the rest.
     fn is_exhausted(&self) -> bool {
+        false
+    }
+
+    /// Whether even a deletion finds no room. A disk that cannot take its own journal stops the node.
+    fn refuses_deletions(&self) -> bool {
         false
     }
 

@@ -125,6 +125,18 @@ pub enum Situation {
     CopiesPutAside,
     /// A node that had lost its disk has all its data again.
     DisksFilled,
+    RoundsWon,
+    ConditionsUnmet,
+    /// A round met a higher ballot.
+    RoundsOutbid,
+    /// A retry learned the outcome of an attempt that had none.
+    UnknownsSettled,
+    StrictReads,
+    /// A home found a register damaged (rule C6).
+    RegistersDamaged,
+    BucketsDeleted,
+    /// A deletion closed a bucket, and opened it again (rule B5).
+    BucketsReopened,
 }
 
 impl Situation {
@@ -198,18 +210,41 @@ impl Situation {
         Self::CopiesPutAside,
         Self::DisksFilled,
     ];
+
+    /// What runs of rounds must meet.
+    pub const OF_ROUNDS: [Self; 16] = [
+        Self::Operations,
+        Self::Retries,
+        Self::Faults,
+        Self::PowerCuts,
+        Self::DisksFilled,
+        Self::CopiesPutAside,
+        Self::GatewayHandedOn,
+        Self::WireRoundTrips,
+        Self::RoundsWon,
+        Self::ConditionsUnmet,
+        Self::RoundsOutbid,
+        Self::UnknownsSettled,
+        Self::StrictReads,
+        Self::RegistersDamaged,
+        Self::BucketsDeleted,
+        Self::BucketsReopened,
+    ];
+
+    /// One more than the number of the last situation.
+    const COUNT: usize = Self::BucketsReopened as usize + 1;
 }
 
 /// How often each situation was met.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Coverage {
-    counts: [u64; Situation::ALL.len()],
+    counts: [u64; Situation::COUNT],
 }
 
 impl Default for Coverage {
     fn default() -> Self {
         Self {
-            counts: [0; Situation::ALL.len()],
+            counts: [0; Situation::COUNT],
         }
     }
 }
@@ -236,8 +271,8 @@ impl Coverage {
 
     /// A line for each count.
     #[must_use]
-    pub fn table(&self) -> String {
-        let lines = Situation::ALL
+    pub fn table(&self, situations: &[Situation]) -> String {
+        let lines = situations
             .iter()
             .map(|what| format!("  {:<22} {:>12}\n", format!("{what:?}"), self.count(*what)));
         lines.collect()

@@ -15,6 +15,7 @@ pub mod many_seeds;
 pub mod monitor;
 pub mod plan;
 pub mod rng;
+mod rounds;
 pub mod run;
 pub mod trace;
 pub mod trace_text;

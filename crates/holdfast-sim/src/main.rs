@@ -26,6 +26,7 @@ static ALLOCATOR: FreeLists = FreeLists;
 const USAGE: &str = "\
 usage: cargo xtask sim --seeds N [--from S] [--jobs J]                run N seeds, beginning with seed S
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
+       cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -60,7 +61,7 @@ impl fmt::Display for UsageError {
                 write!(
                     f,
                     "there is no planted fault `{name}`; the faults are {:?}",
-                    Planted::ALL
+                    all_faults()
                 )
             }
         }
@@ -108,7 +109,7 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     let from = arguments.number("--from")?.unwrap_or(0);
     if arguments.flag("--planted") {
         let faults = match arguments.value("--only") {
-            None => Planted::ALL.to_vec(),
+            None => all_faults(),
             Some(name) => vec![fault(name)?],
         };
         let jobs = jobs(arguments)?;
@@ -139,15 +140,21 @@ fn jobs(arguments: &Arguments) -> Result<usize, UsageError> {
 }
 
 fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageError> {
-    let total = run_seeds(from, count, jobs(arguments)?, RunOptions::default(), &|report| {
+    let options = RunOptions {
+        rounds: arguments.flag("--rounds"),
+        ..RunOptions::default()
+    };
+    let total = run_seeds(from, count, jobs(arguments)?, options, &|report| {
         if !report.violations.is_empty() {
-            print_violations(report);
+            print_violations(report, options);
         }
     });
     println!("Situations in all seeds ({} events):", total.events);
-    print!("{}", total.coverage.table());
-    let unmet: Vec<Situation> = Situation::ALL
-        .into_iter()
+    print!("{}", total.coverage.table(options.situations()));
+    let unmet: Vec<Situation> = options
+        .situations()
+        .iter()
+        .copied()
         .filter(|what| total.coverage.count(*what) == 0)
         .collect();
     let is_blind = count >= COVERAGE_SEEDS_MIN && !unmet.is_empty();
@@ -155,7 +162,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         println!("these situations were never met, so their checks prove nothing: {unmet:?}");
     }
     for report in &total.failures {
-        println!("violated: cargo xtask sim --seed {} --trace", report.seed);
+        println!("violated: {}", replay_command(report.seed, options));
     }
     println!(
         "seeds={} simulated_hours={:.1} times_real={:.0} violations={}",
@@ -180,11 +187,12 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
     let options = RunOptions {
         planted,
         detail,
+        rounds: arguments.flag("--rounds") || planted.is_some_and(|fault| Planted::OF_ROUNDS.contains(&fault)),
         ..RunOptions::default()
     };
     let report = run(seed, options);
-    print_violations(&report);
-    print!("{}", report.coverage.table());
+    print_violations(&report, options);
+    print!("{}", report.coverage.table(options.situations()));
     println!("trace hash {:016x}", report.hash);
     println!(
         "seeds=1 simulated_hours={:.3} times_real=0 violations={}",
@@ -194,8 +202,12 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
     Ok(report.violations.is_empty())
 }
 
+fn all_faults() -> Vec<Planted> {
+    [&Planted::ALL[..], &Planted::OF_ROUNDS].concat()
+}
+
 fn fault(name: &str) -> Result<Planted, UsageError> {
-    let known = Planted::ALL.into_iter().find(|fault| format!("{fault:?}") == name);
+    let known = all_faults().into_iter().find(|fault| format!("{fault:?}") == name);
     known.ok_or_else(|| UsageError::UnknownFault(name.to_owned()))
 }
 
@@ -250,7 +262,12 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
     true
 }
 
-fn print_violations(report: &SeedReport) {
+fn replay_command(seed: u64, options: RunOptions) -> String {
+    let kind = if options.rounds { " --rounds" } else { "" };
+    format!("cargo xtask sim{kind} --seed {seed} --trace")
+}
+
+fn print_violations(report: &SeedReport, options: RunOptions) {
     for Violation { promise, at_us, what } in &report.violations {
         println!(
             "seed {}: {promise:?} at {}.{:06} s: {what}",
@@ -260,6 +277,6 @@ fn print_violations(report: &SeedReport) {
         );
     }
     if !report.violations.is_empty() {
-        println!("replay: cargo xtask sim --seed {} --trace", report.seed);
+        println!("replay: {}", replay_command(report.seed, options));
     }
 }

@@ -141,6 +141,7 @@ pub fn find_fault(planted: Planted, from: u64, count: u64, both: bool) -> Detect
     let mut caught = Detections::default();
     let options = RunOptions {
         planted: Some(planted),
+        rounds: Planted::OF_ROUNDS.contains(&planted),
         ..RunOptions::default()
     };
     for seed in (from..from + count).filter(|seed| can_harm(planted, *seed)) {
@@ -149,7 +150,13 @@ pub fn find_fault(planted: Planted, from: u64, count: u64, both: bool) -> Detect
             continue;
         }
         // A promise that is also broken without the fault says nothing about it.
-        let innocent = run(seed, RunOptions::default());
+        let innocent = run(
+            seed,
+            RunOptions {
+                planted: None,
+                ..options
+            },
+        );
         let anyway = |promise| innocent.violations.iter().any(|violation| violation.promise == promise);
         for violation in report.violations.iter().filter(|violation| !anyway(violation.promise)) {
             let catch = Detection {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::context::Context;
-use holdfast_core::ids::{ActorId, Dot, NodeId, RequestId};
+use holdfast_core::ids::{ActorId, Dot, NodeId, RequestId, Tick};
 use holdfast_core::message::Message;
 use holdfast_core::node::{Input, Node};
 use holdfast_core::record::Record;
@@ -12,6 +12,7 @@ use holdfast_core::request::{ClientRequest, Request};
 use holdfast_core::storage::Space;
 use holdfast_core::wire::record::decode_row;
 
+use crate::checkers::chosen::ChosenVersions;
 use crate::checkers::{Promise, Violation, contexts, dots, durable, forgotten, lives, retries, uploads};
 use crate::coverage::{Coverage, Situation};
 use crate::trace::Trace;
@@ -65,6 +66,8 @@ const fn is_write(request: &ClientRequest) -> bool {
 #[derive(Debug)]
 pub struct Monitor {
     pub truth: Truth,
+    /// In a run of rounds, this judges rows in place of `truth`.
+    pub chosen: Option<ChosenVersions>,
     pub coverage: Coverage,
     pub trace: Trace,
     pub violations: Vec<Violation>,
@@ -81,6 +84,7 @@ impl Monitor {
     pub fn new(nodes: usize, trace: Trace) -> Self {
         Self {
             truth: Truth::new(nodes),
+            chosen: None,
             coverage: Coverage::default(),
             trace,
             violations: Vec::new(),
@@ -106,6 +110,15 @@ impl Monitor {
         if let Some(what) = found {
             self.violated(now_us, promise, what);
         }
+    }
+
+    /// A client knows the outcome of its round: the tick of its version, or that there is none.
+    pub fn round_answered(&mut self, now_us: u64, request: RequestId, tick: Option<Tick>) {
+        let found = self
+            .chosen
+            .as_mut()
+            .and_then(|chosen| chosen.check_outcome(request, tick));
+        self.report(now_us, Promise::OneOutcome, found);
     }
 
     /// A node wrote or removed the row of an upload.
@@ -140,6 +153,10 @@ impl Monitor {
     }
 
     pub fn row_written(&mut self, now_us: u64, node: NodeIx, actor: ActorId, cause: Cause, change: &RowChange) {
+        if let Some(chosen) = &mut self.chosen {
+            let found = chosen.check_row(change);
+            return self.report(now_us, Promise::OneOutcome, found);
+        }
         if change.space == Space::Uploads {
             return self.upload_written(now_us, node, change);
         }

@@ -157,6 +157,9 @@ pub struct SeedPlan {
     pub holds: bool,
     /// Whether some clients use a gateway.
     pub has_gateway: bool,
+    /// In a racing run, so many of a thousand reads and steps of rounds are lost. Homes then differ
+    /// for long enough to be seen.
+    pub round_loss: u64,
 }
 
 impl SeedPlan {
@@ -222,6 +225,7 @@ impl SeedPlan {
             kernel_unknown: rng.per_mille(150),
             holds: Rng::new(seed, Stream::Holding).per_mille(500),
             has_gateway: Rng::new(seed, Stream::Gateway).per_mille(300),
+            round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
             message_life_ms: if forgets { SHORT_LIFE_MS } else { MESSAGE_LIFE_MS },
         }
     }

@@ -36,6 +36,7 @@ pub enum Stream {
     Disks = 10,
     /// Whether there is a gateway, when it is killed, and which clients use it.
     Gateway = 11,
+    Rounds = 12,
 }
 
 impl Rng {

@@ -57,8 +57,21 @@ const EVENTS_MAX: u64 = 20_000_000;
 pub struct RunOptions {
     pub planted: Option<Planted>,
     pub detail: TraceDetail,
+    /// Run the clients that race with conditional writes.
+    pub rounds: bool,
     /// Run only the safety phase, and only until the first violation.
     pub stop_at_violation: bool,
+}
+
+impl RunOptions {
+    /// The situations that many such runs must meet.
+    pub const fn situations(self) -> &'static [Situation] {
+        if self.rounds {
+            &Situation::OF_ROUNDS
+        } else {
+            &Situation::ALL
+        }
+    }
 }
 
 /// The result of a seed.
@@ -79,7 +92,7 @@ thread_local! {
 
 /// The layout of a cluster with this many members. It is the same for every seed, so it is computed
 /// once.
-fn layout(members: usize, partition_bits: u8) -> Arc<Layout> {
+pub(crate) fn layout(members: usize, partition_bits: u8) -> Arc<Layout> {
     LAYOUTS.with(|layouts| {
         let mut layouts = layouts.borrow_mut();
         let made = layouts.entry((members, partition_bits)).or_insert_with(|| {
@@ -99,7 +112,13 @@ fn layout(members: usize, partition_bits: u8) -> Arc<Layout> {
 /// Runs a seed. A panic counts as a violation.
 #[must_use]
 pub fn run(seed: u64, options: RunOptions) -> SeedReport {
-    let result = catch_unwind(AssertUnwindSafe(|| Run::new(seed, options).into_report()));
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        if options.rounds {
+            crate::rounds::run(seed, options)
+        } else {
+            Run::new(seed, options).into_report()
+        }
+    }));
     result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let what = text

@@ -5,6 +5,7 @@ use holdfast_core::message::{Envelope, Message, ReadResult, ShardRows, WritePurp
 use holdfast_core::node::Input;
 use holdfast_core::record::Record;
 use holdfast_core::request::{Answer, ClientRequest, PageEntry, PutValue, Request, UploadStep};
+use holdfast_core::round_message::RoundRequest;
 use holdfast_core::wire::message::{decode, encode};
 
 use crate::checkers::Promise;
@@ -59,6 +60,8 @@ pub fn kind(message: &Message) -> u64 {
         Message::Announced { op, .. } => (26, *op),
         Message::Find { op, .. } => (27, *op),
         Message::FindReply { op, .. } => (28, *op),
+        Message::Round { op, .. } => (29, *op),
+        Message::RoundReply { op, .. } => (30, *op),
     };
     op.0 << 5 | tag
 }
@@ -114,6 +117,7 @@ pub fn envelope(envelope: &Envelope) -> String {
             format!("claim {:x} of {:x} up to {}", op.0, forward.0, tick(*up_to))
         }
         Message::LeaseGrant { op, up_to } => format!("granted {:x} up to {}", op.0, tick(*up_to)),
+        Message::Round { op, ask } => format!("round {:x} {}", op.0, round(ask)),
         Message::ForwardReply { op, answer } => format!("forwarded {:x} {}", op.0, self::answer(answer)),
         Message::ListReply { op, result: Ok(shards) } => {
             let shards = shards.iter().map(|shard| match shard {
@@ -127,6 +131,21 @@ pub fn envelope(envelope: &Envelope) -> String {
     format!("{text} [req {:08x}]", envelope.header.request.0 >> 96)
 }
 
+fn round(ask: &RoundRequest) -> String {
+    let (verb, round, value) = match ask {
+        RoundRequest::Prepare { round, .. } => ("prepare", round, String::new()),
+        RoundRequest::Accept(round, proposal) => ("accept", round, record(&proposal.copy.record)),
+        RoundRequest::Commit(round, proposal) => ("commit", round, record(&proposal.copy.record)),
+        RoundRequest::Copy(_) => return short(ask),
+    };
+    format!(
+        "{verb} {:?} ballot {}.{:04x} {value}",
+        round.place.key,
+        round.ballot.number,
+        round.ballot.run & 0xffff
+    )
+}
+
 #[must_use]
 pub fn request(request: &ClientRequest) -> String {
     let id = format!("{:08x}", request.request.0 >> 96);
@@ -138,7 +157,11 @@ pub fn request(request: &ClientRequest) -> String {
                 "put"
             };
             let context = put.context.as_ref().map_or_else(|| "blind".to_owned(), context);
-            format!("{verb} {id} {:?} {context}", put.key.key)
+            let condition = put
+                .condition
+                .as_ref()
+                .map_or(context, |condition| format!("if {:?}", condition.if_match));
+            format!("{verb} {id} {:?} {condition}", put.key.key)
         }
         Request::Get(get) => format!("get {:?}", get.key.key),
         Request::List(list) => {

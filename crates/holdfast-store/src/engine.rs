@@ -38,7 +38,6 @@ pub struct Engine {
     // Dropped first, so that the threads end before what they use.
     threads: Arc<Threads>,
     shared: Arc<Shared>,
-    is_deleting: bool,
 }
 
 struct Shared {
@@ -133,7 +132,6 @@ impl Engine {
         Ok(Self {
             threads: Arc::new(threads),
             shared,
-            is_deleting: false,
         })
     }
 
@@ -159,11 +157,6 @@ impl Engine {
             rows: Arc::clone(&self.shared.rows),
             space: Arc::clone(&self.shared.space),
         }
-    }
-
-    /// Says whether the next calls serve a deletion, which may use the second half of the reserve.
-    pub const fn set_deleting(&mut self, is_deleting: bool) {
-        self.is_deleting = is_deleting;
     }
 
     /// Counters since the store was opened.
@@ -267,11 +260,11 @@ impl Storage for Engine {
     }
 
     fn is_exhausted(&self) -> bool {
-        if self.is_deleting {
-            self.shared.space.refuses_deletions()
-        } else {
-            self.shared.space.is_exhausted()
-        }
+        self.shared.space.is_exhausted()
+    }
+
+    fn refuses_deletions(&self) -> bool {
+        self.shared.space.refuses_deletions()
     }
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {

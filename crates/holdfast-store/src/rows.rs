@@ -86,6 +86,9 @@ impl KeyspaceId {
             Self::Space(Space::HintBodies) => "hint-bodies",
             Self::Space(Space::ChunkHints) => "chunk-hints",
             Self::Space(Space::Dead) => "dead",
+            Self::Space(Space::Registers) => "registers",
+            Self::Space(Space::Proposals) => "proposals",
+            Self::Space(Space::Receipts) => "receipts",
             Self::Chunks => "chunks",
             Self::Marks => "marks",
         }

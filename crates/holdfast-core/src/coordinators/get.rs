@@ -61,6 +61,8 @@ pub(crate) struct GetOp {
     /// The bodies of all versions were asked for, because the merged record needs one that nobody
     /// sent.
     asked_for_all: bool,
+    /// This node's copy must not count: see [`Self::without_own_copy`].
+    skips_own: bool,
 }
 
 impl GetOp {
@@ -85,7 +87,13 @@ impl GetOp {
             refusal: None,
             hedges: 0,
             asked_for_all: false,
+            skips_own: false,
         }
+    }
+
+    /// Leaves this node's copy out, because it may lack a chosen value (rule C5).
+    pub(crate) const fn without_own_copy(&mut self) {
+        self.skips_own = true;
     }
 
     /// Begins, or starts again.
@@ -107,9 +115,10 @@ impl GetOp {
             }
             return;
         }
-        if step
-            .refuse_if_abstaining(self.place.partition, self.place.bucket)
-            .is_err()
+        if self.skips_own
+            || step
+                .refuse_if_abstaining(self.place.partition, self.place.bucket)
+                .is_err()
         {
             return self.tally.set(me, Vote::Down);
         }

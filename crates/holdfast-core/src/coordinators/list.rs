@@ -102,6 +102,12 @@ impl ListOp {
         })
     }
 
+    /// Leaves this node's copies out, because they may lack a chosen value (rule C5).
+    pub(crate) fn without_own_copies(&mut self, me: NodeId) {
+        self.abstaining
+            .extend(self.partitions.iter().map(|partition| (*partition, me)));
+    }
+
     /// Fills the page from the rows that are known, and begins a round for shards that have run out
     /// of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

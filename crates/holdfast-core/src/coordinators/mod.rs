@@ -15,6 +15,7 @@ pub(crate) mod hint_holders;
 pub(crate) mod list;
 pub(crate) mod page;
 pub(crate) mod put;
+pub(crate) mod round;
 pub(crate) mod route;
 pub(crate) mod stand_ins;
 pub(crate) mod upload;
@@ -27,6 +28,7 @@ use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
 use crate::anti_entropy::AntiEntropyStep;
+use crate::coordinators::round::Rounds;
 use crate::operation::{Layer, Operation};
 use crate::storage::WriteSeq;
 use forward::dedup::ForwardDedup;
@@ -51,6 +53,7 @@ pub(crate) struct Coordinators {
     read_latency_us: u64,
     /// Writes that other nodes have forwarded to this one lately.
     pub(crate) forwarded: ForwardDedup,
+    pub(crate) rounds: Rounds,
     /// Writes that wait for a higher tick bound, with the batch that raises it.
     parked: VecDeque<(WriteSeq, Box<IncomingPut>)>,
 }
@@ -60,6 +63,7 @@ impl Default for Coordinators {
         Self {
             read_latency_us: 2_000,
             forwarded: ForwardDedup::default(),
+            rounds: Rounds::default(),
             parked: VecDeque::new(),
         }
     }
@@ -194,6 +198,8 @@ pub(crate) const fn write_fault(refusal: Refusal) -> WriteFault {
         Refusal::UploadClosed => WriteFault::NoSuchUpload,
         Refusal::CommitDeadlinePassed => WriteFault::CommitDeadlinePassed,
         Refusal::Overloaded => WriteFault::Overloaded,
+        Refusal::BucketDeleting => WriteFault::BucketDeleting,
+        Refusal::BucketDeleted => WriteFault::BucketDeleted,
         Refusal::Damaged
         | Refusal::Absent
         | Refusal::Io

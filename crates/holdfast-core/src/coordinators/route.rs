@@ -16,13 +16,13 @@ use crate::coordinators::stand_ins::may_stand_in;
 use crate::coordinators::upload::UploadOp;
 use crate::coordinators::upload_list::{UploadListOp, UploadPage};
 use crate::coordinators::write_lease::WriteLeaseOp;
-use crate::coordinators::{CoordinatorStep, Origin, unavailable_write, unchanged, unknown};
+use crate::coordinators::{CoordinatorStep, Origin, unavailable_write, unchanged, unknown, write_fault};
 use crate::ids::{NodeId, ObjectKey, Tick};
 use crate::place::Place;
 use crate::planted::Planted;
-use crate::quorum::{Tally, Vote};
+use crate::quorum::{Tally, Vote, majority};
 use crate::replica::clock::BoundNotDurable;
-use crate::request::{ClientRequest, Put, Request, UploadStep, WriteFault};
+use crate::request::{ClientRequest, Put, PutValue, Request, UploadStep, WriteFault};
 use crate::storage::WriteSeq;
 
 impl CoordinatorStep<'_> {
@@ -31,14 +31,7 @@ impl CoordinatorStep<'_> {
         let deadline_ms = request.deadline_ms;
         match request.what {
             Request::Put(_) => self.route_put(origin, request),
-            Request::Get(get) => {
-                let op = GetOp::new(self, origin, deadline_ms, &get);
-                self.spawned.push(Box::new(op));
-            }
-            Request::List(list) => {
-                let op = ListOp::new(self, origin, deadline_ms, list);
-                self.spawned.push(op);
-            }
+            Request::Get(_) | Request::List(_) => self.read_after_rounds(origin, request),
             Request::WriteChunk(write) => {
                 let op = WriteChunkOp::new(self, origin, deadline_ms, write);
                 self.spawned.push(Box::new(op));
@@ -72,6 +65,37 @@ impl CoordinatorStep<'_> {
         }
     }
 
+    /// Begins a get or a listing. No client can make a strict read ask fewer than a majority.
+    pub(crate) fn begin_read(&mut self, origin: Origin, request: ClientRequest, counts_own: bool) {
+        let layout = self.layout();
+        let r_min = |settings: &BucketSettings| {
+            if settings.strict {
+                majority(layout.homes_count(settings.n)) as u8
+            } else {
+                0
+            }
+        };
+        match request.what {
+            Request::Get(mut get) => {
+                get.r = Some(get.r.unwrap_or(get.settings.r).max(r_min(&get.settings)));
+                let mut op = GetOp::new(self, origin, request.deadline_ms, &get);
+                if !counts_own {
+                    op.without_own_copy();
+                }
+                self.spawned.push(Box::new(op));
+            }
+            Request::List(mut list) => {
+                list.settings.r = list.settings.r.max(r_min(&list.settings));
+                let mut op = ListOp::new(self, origin, request.deadline_ms, list);
+                if !counts_own {
+                    op.without_own_copies(self.me());
+                }
+                self.spawned.push(op);
+            }
+            _ => {}
+        }
+    }
+
     fn begin_upload(&mut self, origin: Origin, request: ClientRequest) {
         let Request::Upload(upload) = request.what else { return };
         if let UploadStep::List {
@@ -97,6 +121,13 @@ impl CoordinatorStep<'_> {
     /// Otherwise forwards it to a home.
     fn route_put(&mut self, origin: Origin, request: ClientRequest) {
         let Request::Put(put) = &request.what else { return };
+        if put.needs_round() {
+            let homes = self.better_proposers(&self.place(&put.settings, &put.key), put.settings.n);
+            if homes.is_empty() || matches!(origin, Origin::Forwarded { .. }) {
+                return self.coordinate(origin, request, self.content_ms, false, origin.granted_up_to());
+            }
+            return self.forward_to_homes(origin, request, homes);
+        }
         let (settings, key) = (put.settings, put.key.clone());
         if let Some(request) = self.forward_if_needed(origin, request, &settings, &key) {
             self.coordinate(origin, request, self.content_ms, false, origin.granted_up_to());
@@ -196,6 +227,16 @@ impl CoordinatorStep<'_> {
     /// Begins to coordinate a write. If that is not possible yet, the write waits for its tick
     /// bound or for a lease, or another home gets it.
     pub(crate) fn begin_put(&mut self, incoming: IncomingPut) {
+        let Put { settings, value, .. } = &incoming.put;
+        if *value != PutValue::Deletion
+            && let Err(refusal) = self.refuse_if_bucket_closed(settings.id, settings.version)
+        {
+            let answer = if incoming.may_have_begun { unknown } else { unchanged };
+            return incoming.origin.answer(self, answer(write_fault(refusal)));
+        }
+        if incoming.put.needs_round() {
+            return self.begin_round_write(incoming);
+        }
         match PutOp::begin(self, &incoming) {
             Ok(op) => self.spawned.push(op),
             Err(NotBegun::Answered) => {}

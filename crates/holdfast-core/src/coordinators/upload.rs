@@ -4,12 +4,14 @@
 //! Any node may coordinate these steps except completion, which puts a version and therefore runs
 //! on a home.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::bucket::BucketSettings;
+use crate::condition::WriteCondition;
 use crate::content::{Manifest, StoredBody};
 use crate::coordinators::put::IncomingPut;
 use crate::coordinators::write_lease::{lease_tick_max, with_room};
@@ -57,6 +59,7 @@ enum Goal {
         etag: String,
         headers: Vec<(String, String)>,
         manifest: Manifest,
+        condition: Option<Box<WriteCondition>>,
     },
     Abort,
     /// Abort the upload if its commit deadline has passed, and nobody can complete it any more.
@@ -118,12 +121,14 @@ impl UploadOp {
                 etag,
                 headers,
                 manifest,
+                condition,
             } => (
                 id,
                 Goal::Complete {
                     etag,
                     headers,
                     manifest,
+                    condition,
                 },
             ),
             UploadStep::Abort { id } => (id, Goal::Abort),
@@ -179,6 +184,13 @@ impl UploadOp {
         }
     }
 
+    fn about(&self) -> About {
+        About {
+            settings_version: self.settings.version,
+            ..About::as_of(self.content_ms)
+        }
+    }
+
     fn message_for_others(&self) -> Message {
         if self.writing.is_empty() {
             let ranges = self.ranges();
@@ -224,7 +236,7 @@ impl UploadOp {
             }
             self.tally.set(home, Vote::Asked);
             if home != me {
-                step.send(home, self.message_for_others(), About::as_of(self.content_ms));
+                step.send(home, self.message_for_others(), self.about());
             } else if step.abstains() {
                 self.refuse(home, Refusal::Abstains);
             } else if self.writing.is_empty() {
@@ -233,7 +245,8 @@ impl UploadOp {
                     Err(refusal) => self.refuse(home, refusal),
                 }
             } else {
-                match step.serve_write_multipart(&self.writing.clone(), matches!(self.goal, Goal::PutPart(_))) {
+                let check_open = matches!(self.goal, Goal::PutPart(_));
+                match step.serve_write_multipart(&self.writing, check_open, self.settings.version) {
                     Ok(seq) => step.wait(seq, SyncWaiter::OwnCopy(self.id)),
                     Err(refusal) => self.refuse(home, refusal),
                 }
@@ -416,6 +429,7 @@ impl UploadOp {
             etag,
             headers,
             manifest,
+            condition,
         } = &self.goal
         else {
             return Progress::Done;
@@ -441,6 +455,7 @@ impl UploadOp {
             value,
             w: None,
             wait_all: false,
+            condition: condition.clone(),
         };
         let incoming = IncomingPut {
             origin: self.origin,
@@ -452,7 +467,11 @@ impl UploadOp {
             may_have_begun: self.was_completed,
             granted_up_to: self.origin.granted_up_to(),
         };
-        step.begin_put(incoming);
+        if self.was_completed && incoming.put.needs_round() {
+            step.repeat_completion(incoming);
+        } else {
+            step.begin_put(incoming);
+        }
         Progress::Done
     }
 
@@ -473,8 +492,9 @@ impl UploadOp {
         let request = RequestId(self.upload.0);
         let own = step.read_copy(&self.place);
         let is_there = own.is_ok_and(|copy| copy.is_some_and(|copy| copy.record.find_request(request).is_some()));
+        let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
         match self.info() {
-            Some(info) if is_there => self.complete(step, info),
+            Some(info) if is_there || needs_round => self.complete(step, info),
             _ => self.fail(step, WriteFault::NoSuchUpload),
         }
     }
@@ -552,7 +572,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
         let me = step.me();
         let asked: Vec<NodeId> = self.tally.with(Vote::Asked).filter(|home| *home != me).collect();
         for home in asked {
-            step.send(home, self.message_for_others(), About::as_of(self.content_ms));
+            step.send(home, self.message_for_others(), self.about());
         }
         self.judge(step)
     }

@@ -27,7 +27,7 @@ use crate::effect::ClientToken;
 use crate::gateway::known_nodes::KnownNodes;
 use crate::gateway::request::{
     NextStep, PendingRequest, RequestStage, RequestSubject, answer_wait_ms, failure, forward_candidates, homes_count,
-    next_step, position_of,
+    next_step, position_of, turn_of,
 };
 use crate::gateway::route_cache::RouteCache;
 use crate::ids::{ClusterId, NodeId, Partition, Position, Tick};
@@ -216,7 +216,7 @@ impl GatewayTurn<'_> {
                 // Nodes that were idle for long are not known any more, and must be looked up
                 // again.
                 let nodes = nodes.filter(|nodes| nodes.iter().any(|node| known_nodes.knows(*node)));
-                nodes.map(|nodes| forward_candidates(nodes, homes_count(&request.what), op.0))
+                nodes.map(|nodes| forward_candidates(nodes, homes_count(&request.what), turn_of(&request.what, op)))
             }
         };
         match candidates {

@@ -9,6 +9,7 @@ use crate::chord::Lookup;
 use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::effect::ClientToken;
 use crate::ids::{NodeId, Position};
+use crate::message::OpId;
 use crate::place::{chunk_position, shard_of, shard_position};
 use crate::request::{Answer, ClientRequest, ReadFault, Request, StateChange, UploadStep, WriteError, WriteFault};
 
@@ -95,6 +96,14 @@ pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
     }
 }
 
+/// Which home is tried first. Homes take turns, but rounds of one key would compete if they did.
+pub(crate) const fn turn_of(request: &Request, op: OpId) -> u64 {
+    match request {
+        Request::Put(put) if put.needs_round() => 0,
+        _ => op.0,
+    }
+}
+
 /// The nodes to try: the homes, beginning with another one each time, then the stand-ins.
 pub(crate) fn forward_candidates(nodes: &[NodeId], homes: u8, turn: u64) -> VecDeque<NodeId> {
     let count = usize::from(homes).min(nodes.len());
@@ -122,7 +131,7 @@ pub(crate) fn next_step(answer: Answer, asked_before: bool) -> NextStep {
             state: StateChange::Unchanged,
             fault,
         }) => {
-            let state = if asked_before {
+            let state = if asked_before && !matches!(fault, WriteFault::Unmet(_)) {
                 StateChange::Unknown
             } else {
                 StateChange::Unchanged

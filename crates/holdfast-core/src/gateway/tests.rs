@@ -34,6 +34,7 @@ fn settings() -> crate::bucket::BucketSettings {
         r: 2,
         w: 2,
         sloppy: true,
+        strict: false,
     }
 }
 
@@ -66,6 +67,7 @@ fn put() -> ClientRequest {
         value: PutValue::Deletion,
         w: None,
         wait_all: false,
+        condition: None,
     };
     ClientRequest {
         request: RequestId(2),

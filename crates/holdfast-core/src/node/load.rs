@@ -79,7 +79,8 @@ impl Turn<'_> {
     }
 
     pub(super) fn is_overloaded(&self) -> bool {
-        self.operations.in_flight() >= IN_FLIGHT_MAX || self.step.is_far_behind()
+        self.operations.in_flight() + self.step.coordinators.rounds.waiting() >= IN_FLIGHT_MAX
+            || self.step.is_far_behind()
     }
 
     /// When to wake an operation that asked for a time: later for background work on a busy node.

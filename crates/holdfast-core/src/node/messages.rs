@@ -5,7 +5,7 @@ use super::Turn;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::coordinators::Origin;
 use crate::coordinators::write_lease::WriteLeaseOp;
-use crate::effect::Effect;
+
 use crate::garbage::GcReply;
 use crate::ids::{NodeId, Tick};
 use crate::message::{Envelope, Message, OpId, Refusal};
@@ -58,10 +58,11 @@ impl Turn<'_> {
             | Message::CompareReply { op, .. }
             | Message::LeaseGrant { op, .. }
             | Message::Announced { op, .. }
+            | Message::RoundReply { op, .. }
             | Message::GcReply { op, .. } => {
                 self.wake(op, OperationEvent::Reply(from, envelope.message));
             }
-            _ => self.step.serve(from, envelope),
+            _ => self.step.serve_after_rounds(from, envelope),
         }
     }
 
@@ -104,7 +105,7 @@ impl Turn<'_> {
     pub(super) fn synced(&mut self, seq: WriteSeq) {
         for waiter in self.step.take_synced(seq) {
             match waiter {
-                SyncWaiter::Reply(to, envelope) => self.step.effects.push(Effect::Send(to, envelope)),
+                SyncWaiter::Reply(to, envelope) => self.step.release_reply(to, envelope),
                 SyncWaiter::OwnCopy(op) => self.wake(op, OperationEvent::OwnSynced),
                 SyncWaiter::TickBound(op) => self.wake(op, OperationEvent::Timer),
             }

@@ -18,6 +18,7 @@ mod stragglers;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+pub use crate::coordinators::round::RoundStats;
 pub use crate::replica::hints::Owed;
 pub use load::Load;
 

@@ -13,7 +13,7 @@ use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::gc::GcLayer;
 use crate::gc::collect::CollectOp;
 use crate::gc::sweep::SweepOp;
-use crate::message::OpId;
+use crate::message::{Message, OpId};
 use crate::operation::{Operation, OperationEvent, Progress};
 use crate::replica::ReplicaLayer;
 
@@ -152,12 +152,17 @@ impl Turn<'_> {
         self.step.compare_if_due();
         self.step.repair_registry_if_due();
         self.step.cut_grown();
+        self.step.finish_overdue_rounds();
+        self.step.expire_receipts_if_due();
+        self.step.scrub_registers_if_due();
         loop {
             self.follow_up();
             if let Some(op) = self.next_spawned() {
                 self.run(op, OperationEvent::Start);
             } else if let Some(id) = self.step.own_synced.pop() {
                 self.wake(id, OperationEvent::OwnSynced);
+            } else if let Some(reply @ Message::RoundReply { op, .. }) = self.step.own_replies.pop() {
+                self.wake(op, OperationEvent::Reply(self.step.me(), reply));
             } else {
                 return;
             }

@@ -1,18 +1,22 @@
 //! What the runtime, operators and the simulator can read of a node between two inputs.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Node;
 use crate::chord::ChordTable;
 use crate::garbage::GarbageStats;
-use crate::ids::ActorId;
+use crate::ids::{ActorId, BucketId};
 use crate::member::facts::Trust;
 use crate::message::OpId;
+use crate::node::RoundStats;
 use crate::registry::Registry;
 use crate::repair::RepairReport;
 use crate::replica::ReplicaStep;
+use crate::replica::closed_buckets::count_orphans;
 use crate::replica::hints::Owed;
+use crate::request::ObjectCount;
 use crate::scrub::DiskHealth;
 use crate::storage::{Batch, ReadError, Storage, WriteSeq};
 use crate::time::Now;
@@ -28,6 +32,8 @@ impl Node {
             self.next_scrub_us(),
             self.next_compare_us(),
             self.anti_entropy.next_registry_repair_us(),
+            self.replica.registers().next_us(),
+            self.replica.receipt_expiry().next_us(),
         ];
         let frequent = [self.next_operation_us(), self.next_gossip_us()];
         frequent.into_iter().chain(rare).flatten().min()
@@ -153,6 +159,20 @@ impl Node {
     pub fn count_wrong_fingerprints(&mut self, clock: Now, storage: &mut dyn Storage) -> Result<u64, ReadError> {
         let (membership, replica) = (&mut self.membership, &mut self.replica);
         ReplicaStep::new(clock, &self.config, membership, replica, storage, &mut Vec::new()).count_wrong()
+    }
+
+    /// What this node has done in rounds since its start.
+    #[must_use]
+    pub fn rounds(&self) -> RoundStats {
+        RoundStats {
+            unfinished: self.replica.registers().unfinished_count(),
+            ..self.coordinators.rounds.stats()
+        }
+    }
+
+    /// The objects on this node whose bucket is deleted (rule B5). Reads a row for each index shard.
+    pub fn orphans(&self, storage: &dyn Storage) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
+        count_orphans(self.replica.registry(), storage)
     }
 
     /// What this node knows of the Chord ring.

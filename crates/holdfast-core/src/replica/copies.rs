@@ -283,6 +283,7 @@ impl ReplicaStep<'_> {
             batch.remove(Space::Bodies, key);
         }
         self.count_as_absent(place, &after.record, &mut batch)?;
+        self.note_healed(place, &after.record, &mut batch);
         let written = self.write_copy(place, None, &after, &copy.bodies, batch);
         if written.is_err() {
             let counted = (place.partition, place.bucket);

@@ -22,9 +22,11 @@ use crate::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
 use crate::member::facts::Trust;
 use crate::message::{Message, OpId, Refusal};
 use crate::planted::Planted;
+use crate::quorum::majority;
 use crate::registry::system_settings;
 use crate::replica::ReplicaStep;
 use crate::replica::identity::DiskState;
+use crate::replica::rejoin::RejoinOp;
 use crate::storage::{Batch, WriteSeq};
 
 /// After this many message lives, no node can accept a write that began while the lost disk still
@@ -69,7 +71,9 @@ struct Filling {
     from_us: Option<u64>,
     /// What the last comparison that counts found missing, by member.
     missing: BTreeMap<NodeId, BTreeSet<MissingRow>>,
-    /// Members whose rows are all here.
+    /// Members whose rows are all here, and whose registers are being copied (rule C6).
+    copying: BTreeSet<NodeId>,
+    /// Members whose rows and registers are all here.
     done: BTreeSet<NodeId>,
 }
 
@@ -125,7 +129,7 @@ impl DiskTrust {
     pub(crate) fn is_to_fill_from(&self, node: NodeId) -> bool {
         self.filling
             .as_ref()
-            .is_some_and(|filling| !filling.done.contains(&node))
+            .is_some_and(|filling| !filling.done.contains(&node) && !filling.copying.contains(&node))
     }
 
     /// From when on comparisons count, in monotonic microseconds.
@@ -324,7 +328,23 @@ impl ReplicaStep<'_> {
         };
         let before = filling.missing.insert(node, missing);
         let now = &filling.missing[&node];
-        if now.is_empty() || before.is_some_and(|before| before.is_disjoint(now)) {
+        let has_all_rows = now.is_empty() || before.is_some_and(|before| before.is_disjoint(now));
+        if !has_all_rows || filling.done.contains(&node) || !filling.copying.insert(node) {
+            return;
+        }
+        if self.lacks_rounds(node) {
+            self.registers_copied(node, true);
+        } else {
+            RejoinOp::spawn_for_disk(self, node);
+        }
+    }
+
+    /// Copying a member's registers has ended. If it failed, it follows the next comparison again.
+    pub(super) fn registers_copied(&mut self, node: NodeId, is_whole: bool) {
+        if let Some(filling) = &mut self.replica.disk_trust.filling
+            && filling.copying.remove(&node)
+            && is_whole
+        {
             filling.done.insert(node);
             self.end_filling_if_full();
         }
@@ -349,7 +369,8 @@ impl ReplicaStep<'_> {
         let is_full = |partition: Partition, (n, w): (u8, u8)| {
             let homes: Vec<NodeId> = layout.homes(partition, n).collect();
             let compared = homes.iter().filter(|home| filling.done.contains(home)).count();
-            let w = usize::from(w).clamp(1, homes.len());
+            // A round is chosen by a majority, however high W is.
+            let w = usize::from(w).clamp(1, majority(homes.len()));
             let needed = (homes.len() - w + 1).min(homes.len() - 1);
             !homes.contains(&self.me()) || compared >= needed
         };

@@ -338,6 +338,7 @@ impl ReplicaStep<'_> {
     fn parts_named(&self, place: &Place) -> Result<Vec<PartId>, ReadError> {
         let mut names = self.parts_of_versions(place)?;
         names.extend(self.parts_of_open_uploads(place)?);
+        names.extend(self.parts_of_proposal(place)?);
         Ok(names)
     }
 
@@ -354,6 +355,23 @@ impl ReplicaStep<'_> {
             let row = self.storage.get(Space::Bodies, &place.body_key(version.dot))?;
             let manifest = decode_manifest(row.ok_or(ReadError::Corrupt)?).map_err(|_| ReadError::Corrupt)?;
             parts.extend(manifest.parts.iter().map(|part| part.id));
+        }
+        Ok(parts)
+    }
+
+    /// A round may still finish an accepted proposal, also after the commit deadline of its body.
+    fn parts_of_proposal(&self, place: &Place) -> Result<Vec<PartId>, ReadError> {
+        let copy = self.unfinished_proposal(place)?.unwrap_or_default().copy;
+        let mut parts = Vec::new();
+        for (dot, row) in &copy.bodies {
+            if copy
+                .record
+                .find(*dot)
+                .is_some_and(|version| matches!(version.content.body, BodyForm::Manifest { .. }))
+            {
+                let manifest = decode_manifest(row).map_err(|_| ReadError::Corrupt)?;
+                parts.extend(manifest.parts.iter().map(|part| part.id));
+            }
         }
         Ok(parts)
     }

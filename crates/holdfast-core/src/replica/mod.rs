@@ -3,9 +3,11 @@
 //! [`Replica`] is the state, [`ReplicaStep`] the context in which one input is handled. Other parts of the core read and change a
 //! replica through the methods of the context only; its fields are private to this module.
 
+pub(crate) mod acceptor;
 pub(crate) mod announce;
 pub(crate) mod chunks;
 pub(crate) mod clock;
+pub(crate) mod closed_buckets;
 pub(crate) mod copies;
 pub(crate) mod damaged_hints;
 pub(crate) mod damaged_registry;
@@ -18,7 +20,10 @@ pub(crate) mod lives;
 pub(crate) mod multipart_rows;
 pub(crate) mod peer_history;
 pub(crate) mod ranges;
+pub(crate) mod receipts;
+pub(crate) mod registers;
 pub(crate) mod registry_rows;
+pub(crate) mod rejoin;
 pub(crate) mod replaced_writes;
 pub(crate) mod restart;
 pub(crate) mod scan_skipping_corruption;
@@ -38,6 +43,8 @@ use crate::message::OpId;
 use crate::operation::Layer;
 use crate::place::Place;
 use crate::registry::Registry;
+use crate::replica::receipts::ReceiptExpiry;
+use crate::replica::registers::Registers;
 use crate::request::ObjectCount;
 use crate::storage::{ReadError, Storage};
 use chunks::ChunkWork;
@@ -53,7 +60,7 @@ use replaced_writes::ReplacedWrites;
 pub(crate) use step::ReplicaStep;
 use sync_queue::SyncQueue;
 
-/// Operations of this part: announcing this node's disk to the others.
+/// Operations of this part: announcing this node's disk, and copying lost registers.
 pub(crate) struct ReplicaLayer;
 
 impl Layer for ReplicaLayer {
@@ -89,6 +96,8 @@ pub(crate) struct Replica {
     /// Client writes that took effect here and were replaced since (rule D7).
     replaced_writes: ReplacedWrites,
     syncs: SyncQueue,
+    registers: Registers,
+    receipt_expiry: ReceiptExpiry,
     chunks: ChunkWork,
     /// Requests refused in this run because too much was in flight.
     refused: u64,
@@ -130,6 +139,8 @@ impl Replica {
             garbage: GarbageIndex::read(storage),
             replaced_writes: ReplacedWrites::default(),
             syncs: SyncQueue::default(),
+            registers: Registers::read(storage)?,
+            receipt_expiry: ReceiptExpiry::default(),
             chunks: ChunkWork::default(),
             refused: 0,
             next_op,
@@ -166,6 +177,14 @@ impl Replica {
 
     pub(crate) const fn garbage(&self) -> &GarbageIndex {
         &self.garbage
+    }
+
+    pub(crate) const fn registers(&self) -> &Registers {
+        &self.registers
+    }
+
+    pub(crate) const fn receipt_expiry(&self) -> &ReceiptExpiry {
+        &self.receipt_expiry
     }
 
     pub(crate) const fn refused(&self) -> u64 {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::context::Context;
 use crate::fingerprint::{Digest, KeyRange};
-use crate::ids::{BucketId, NodeId, Partition, Tick};
+use crate::ids::{BucketId, Dot, NodeId, Partition, Tick};
 use crate::message::{
     Envelope, Message, MultipartRange, MultipartRow, OpId, ReadResult, RecordCopy, Refusal, ReplicaWrite, WritePurpose,
     WriteReceipt,
@@ -16,6 +16,7 @@ use crate::message::{
 use crate::place::Place;
 use crate::planted::Planted;
 use crate::record::Record;
+use crate::register::round_tick;
 use crate::replica::ReplicaStep;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::hints::Role;
@@ -31,9 +32,11 @@ pub(crate) const TICK_AHEAD_MAX_MS: u64 = 60_000;
 impl ReplicaStep<'_> {
     /// Answers a member's request. Replies to this node's own operations do not come here.
     pub(crate) fn serve(&mut self, from: NodeId, envelope: Envelope) {
+        let settings_version = envelope.header.settings_version;
         match envelope.message {
             Message::Announce { op, said } => self.serve_announce(from, op, &said),
-            Message::Write(write) => self.serve_write(from, &write),
+            Message::Write(write) => self.serve_write(from, &write, settings_version),
+            Message::Round { op, ask } => self.serve_round(from, op, &ask, settings_version),
             Message::Read {
                 op,
                 place,
@@ -77,20 +80,22 @@ impl ReplicaStep<'_> {
                 let result = Err(Refusal::Overloaded);
                 self.reply(from, Message::WriteMultipartReply { op, result });
             }
-            Message::WriteMultipart { op, rows, check_open } => match self.serve_write_multipart(&rows, check_open) {
-                Ok(_) if self.abstains() => {
-                    let result = Err(Refusal::Abstains);
-                    self.reply(from, Message::WriteMultipartReply { op, result });
+            Message::WriteMultipart { op, rows, check_open } => {
+                match self.serve_write_multipart(&rows, check_open, settings_version) {
+                    Ok(_) if self.abstains() => {
+                        let result = Err(Refusal::Abstains);
+                        self.reply(from, Message::WriteMultipartReply { op, result });
+                    }
+                    Ok(seq) => self.reply_when_synced(seq, from, Message::WriteMultipartReply { op, result: Ok(()) }),
+                    Err(refusal) => self.reply(
+                        from,
+                        Message::WriteMultipartReply {
+                            op,
+                            result: Err(refusal),
+                        },
+                    ),
                 }
-                Ok(seq) => self.reply_when_synced(seq, from, Message::WriteMultipartReply { op, result: Ok(()) }),
-                Err(refusal) => self.reply(
-                    from,
-                    Message::WriteMultipartReply {
-                        op,
-                        result: Err(refusal),
-                    },
-                ),
-            },
+            }
             Message::ReadMultipart { op, ranges, count_max } => {
                 let result = self.read_multipart_as_home(&ranges, count_max);
                 self.reply(from, Message::ReadMultipartReply { op, result });
@@ -119,13 +124,13 @@ impl ReplicaStep<'_> {
         }
     }
 
-    fn serve_write(&mut self, from: NodeId, write: &ReplicaWrite) {
+    fn serve_write(&mut self, from: NodeId, write: &ReplicaWrite, settings_version: u64) {
         let op = write.op;
         if self.refuses_more() {
             let result = Err(Refusal::Overloaded);
             return self.reply(from, Message::WriteReply { op, result });
         }
-        match self.merge_write(from, write) {
+        match self.merge_write(from, write, settings_version) {
             // The write is stored, but does not count as a home's (rule S2). A coordinator that
             // needs it asks this node to stand in for itself.
             Ok(_) if self.abstains() && write.purpose == WritePurpose::Commit && write.stands_for.is_empty() => {
@@ -158,7 +163,12 @@ impl ReplicaStep<'_> {
     }
 
     /// Merges a member's write into this node's copy.
-    fn merge_write(&mut self, from: NodeId, write: &ReplicaWrite) -> Result<(WriteReceipt, WriteSeq), Refusal> {
+    fn merge_write(
+        &mut self,
+        from: NodeId,
+        write: &ReplicaWrite,
+        settings_version: u64,
+    ) -> Result<(WriteReceipt, WriteSeq), Refusal> {
         let ReplicaWrite {
             place,
             own_context,
@@ -175,6 +185,11 @@ impl ReplicaStep<'_> {
         self.refuse_future_ticks(from, place, &copy.record)?;
         if *purpose == WritePurpose::Commit {
             self.refuse_late_commit(copy)?;
+            if copy.record.visible().is_some() {
+                // A release without rounds could not read this refusal.
+                self.refuse_if_bucket_closed(place.bucket, settings_version)
+                    .or_else(|refusal| self.lacks_rounds(from).then_some(()).ok_or(refusal))?;
+            }
         }
         self.refuse_if_full(copy, *purpose)?;
         let merged = match role {
@@ -188,6 +203,12 @@ impl ReplicaStep<'_> {
         let before = merged
             .before
             .filter(|before| *purpose == WritePurpose::Commit && must_be_shown(before, own_context));
+        let own = copy
+            .record
+            .versions()
+            .iter()
+            .find(|version| version.dot.tick == own_context.tick_max());
+        let before = before.filter(|before| !own.is_some_and(|own| self.is_replaced_by_round(own.dot, before)));
         let beyond = before.map(|before| self.shown(&before));
         Ok((
             WriteReceipt {
@@ -206,12 +227,24 @@ impl ReplicaStep<'_> {
         if !self.storage.is_full() {
             return Ok(());
         }
-        let mut versions = copy.record.versions().iter();
-        let adds_data = versions.any(|version| !version.content.is_deletion());
-        if purpose == WritePurpose::Commit && adds_data || self.storage.is_exhausted() {
+        let is_refused = match purpose {
+            // A deletion may leave an older sibling alive.
+            WritePurpose::Commit => copy.record.visible().is_some(),
+            WritePurpose::Repair | WritePurpose::Handoff => self.storage.is_exhausted() && !copy.record.is_tombstone(),
+        };
+        if is_refused || self.storage.refuses_deletions() {
             return Err(Refusal::DiskFull);
         }
         Ok(())
+    }
+
+    /// Whether a round has replaced the version of a put that is still under way. The put is shown
+    /// nothing then, because it would write once more, above the round's version (rule C4).
+    pub(crate) fn is_replaced_by_round(&self, dot: Dot, record: &Record) -> bool {
+        round_tick(record.context()) > dot.tick
+            && record.context().covers(dot)
+            && record.find(dot).is_none()
+            && !self.is_planted(Planted::PutRisesAboveRound)
     }
 
     /// What a writer is shown of versions that it did not know: the whole context. Dots alone would
@@ -345,6 +378,7 @@ impl ReplicaStep<'_> {
         &mut self,
         rows: &[MultipartRow],
         check_open: bool,
+        settings_version: u64,
     ) -> Result<WriteSeq, Refusal> {
         if self.replica.disk_trust.is_condemned() {
             return Err(Refusal::Abstains);
@@ -352,6 +386,9 @@ impl ReplicaStep<'_> {
         for row in rows {
             let (place, _) = Place::parse(&row.key).ok_or(Refusal::Malformed)?;
             self.role_of(&place, &[])?;
+            if !closes_upload(row) {
+                self.refuse_if_bucket_closed(place.bucket, settings_version)?;
+            }
         }
         if self.storage.is_exhausted() && !rows.iter().all(closes_upload) {
             return Err(Refusal::DiskFull);

@@ -45,6 +45,8 @@ pub(crate) struct ReplicaStep<'a> {
     pub(crate) spawned: Vec<Box<dyn Operation<ReplicaLayer>>>,
     /// Operations whose own copy was on disk already when they asked.
     pub(crate) own_synced: Vec<OpId>,
+    /// What this node, as a home, has answered to its own rounds.
+    pub(crate) own_replies: Vec<Message>,
     pub(crate) follow_ups: FollowUps,
 }
 
@@ -81,6 +83,7 @@ impl<'a> ReplicaStep<'a> {
             effects,
             spawned: Vec::new(),
             own_synced: Vec::new(),
+            own_replies: Vec::new(),
             follow_ups: FollowUps::default(),
         }
     }
@@ -219,12 +222,21 @@ impl ReplicaStep<'_> {
     pub(crate) fn wait(&mut self, seq: WriteSeq, waiter: SyncWaiter) {
         if seq <= self.replica.syncs.synced() {
             match waiter {
-                SyncWaiter::Reply(to, envelope) => return self.effects.push(Effect::Send(to, envelope)),
+                SyncWaiter::Reply(to, envelope) => return self.release_reply(to, envelope),
                 SyncWaiter::OwnCopy(op) => return self.own_synced.push(op),
                 SyncWaiter::TickBound(_) => {}
             }
         }
         self.replica.syncs.push(seq, waiter);
+    }
+
+    /// Sends a reply that has waited for the disk.
+    pub(crate) fn release_reply(&mut self, to: NodeId, envelope: Envelope) {
+        if to == self.me() {
+            self.own_replies.push(envelope.message);
+        } else {
+            self.effects.push(Effect::Send(to, envelope));
+        }
     }
 
     /// Notes that everything up to `seq` is on disk, and returns what waited for it.

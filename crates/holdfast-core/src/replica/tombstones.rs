@@ -11,6 +11,7 @@ use crate::ids::{ActorId, Life, NodeId, SYSTEM_BUCKET, Tick, UploadId};
 use crate::place::{Place, after_prefix};
 use crate::planted::Planted;
 use crate::record::Record;
+use crate::register::round_tick;
 use crate::replica::ReplicaStep;
 use crate::replica::garbage_index::garbage_key;
 use crate::replica::multipart_rows::is_closed;
@@ -47,7 +48,7 @@ impl ReplicaStep<'_> {
     /// they are few, and bucket ids are derived from how often a name was deleted. If this node
     /// does not know the bucket, the other homes note the tombstone.
     pub(crate) fn note_tombstones(&mut self, place: &Place, after: &Record, batch: &mut Batch) {
-        if place.bucket == SYSTEM_BUCKET {
+        if place.bucket == SYSTEM_BUCKET || round_tick(after.context()) > Tick(0) {
             return;
         }
         if after.is_tombstone() {
@@ -158,7 +159,7 @@ impl ReplicaStep<'_> {
                     TombstoneKind::Lives(lives) => !copy.record.is_tombstone() && !goes_on(lives),
                     _ => copy.record.is_tombstone(),
                 };
-                (is_over, digest)
+                (is_over && !self.has_had_rounds(place, &copy.record), digest)
             })
         };
         Ok(match found {

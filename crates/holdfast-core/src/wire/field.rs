@@ -3,6 +3,7 @@
 //! Names of fixed length are written big endian in full. They are random, so a varint would save
 //! nothing.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::codec::{DecodeError, Decoder, Encoder};
@@ -184,5 +185,41 @@ impl<A: Field, B: Field> Field for (A, B) {
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok((Field::read(from)?, Field::read(from)?))
+    }
+}
+
+impl Field for u64 {
+    const BYTES_MIN: usize = 8;
+
+    fn write(&self, to: &mut Encoder) {
+        to.u64(*self);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.u64()
+    }
+}
+
+impl Field for bool {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        to.flag(*self);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.flag("flag")
+    }
+}
+
+impl<T: Field> Field for Box<T> {
+    const BYTES_MIN: usize = T::BYTES_MIN;
+
+    fn write(&self, to: &mut Encoder) {
+        T::write(self, to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        T::read(from).map(Self::new)
     }
 }

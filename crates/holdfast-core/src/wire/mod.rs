@@ -15,8 +15,12 @@ pub mod hint;
 pub mod limit;
 pub mod message;
 pub mod record;
+pub mod round;
 pub mod rows;
 pub mod swim;
 
 /// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = 1;
+pub const FORMAT_LEVEL: u16 = ROUNDS_LEVEL;
+
+/// The first level with rounds, conditions and strict buckets.
+pub(crate) const ROUNDS_LEVEL: u16 = 2;

@@ -127,14 +127,16 @@ pub fn decode_counts(bytes: impl AsRef<[u8]>) -> Result<ObjectCount, DecodeError
     decode("counts", bytes.as_ref())
 }
 
-fn encode<T: Field>(value: &T, capacity: usize) -> Vec<u8> {
+/// A row that is its version and one value.
+pub fn encode<T: Field>(value: &T, capacity: usize) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(capacity);
     writer.u8(SIDE_VERSION);
     value.write(&mut writer);
     writer.into_vec()
 }
 
-fn decode<T: Field>(what: &'static str, bytes: &[u8]) -> Result<T, DecodeError> {
+/// Reads what [`encode`] wrote.
+pub fn decode<T: Field>(what: &'static str, bytes: &[u8]) -> Result<T, DecodeError> {
     let mut reader = Decoder::over_slice(bytes);
     read_version(&mut reader, what)?;
     let value = T::read(&mut reader)?;
@@ -292,18 +294,28 @@ impl Field for BucketSettings {
         to.varint(self.version);
         to.varint(u64::from(self.shards));
         to.raw(&[self.n, self.r, self.w]);
-        to.flag(self.sloppy);
+        to.u8(if self.strict { 2 } else { self.sloppy.into() });
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let (id, version) = (Field::read(from)?, from.varint()?);
+        let shards = from.varint_u16("number of index shards")?;
+        let [n, r, w, tag] = from.array()?;
+        if tag > 2 {
+            return Err(DecodeError::BadTag {
+                what: "kind of quorum",
+                tag,
+            });
+        }
         Ok(Self {
-            id: Field::read(from)?,
-            version: from.varint()?,
-            shards: from.varint_u16("number of index shards")?,
-            n: from.u8()?,
-            r: from.u8()?,
-            w: from.u8()?,
-            sloppy: from.flag("sloppy quorum")?,
+            id,
+            version,
+            shards,
+            n,
+            r,
+            w,
+            sloppy: tag == 1,
+            strict: tag == 2,
         })
     }
 }
@@ -320,6 +332,7 @@ fn write_bucket(to: &mut Encoder, bucket: &Bucket) {
     to.u8(match bucket.state {
         BucketState::Live => 0,
         BucketState::Deleted => 1,
+        BucketState::Deleting => 2,
     });
     to.varint(u64::from(bucket.deletions));
 }
@@ -343,6 +356,7 @@ fn read_bucket(from: &mut Decoder<'_>) -> Result<Bucket, DecodeError> {
         state: match from.u8()? {
             0 => BucketState::Live,
             1 => BucketState::Deleted,
+            2 => BucketState::Deleting,
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "state of a bucket",

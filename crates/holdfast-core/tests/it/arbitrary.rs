@@ -208,6 +208,7 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
             r,
             w,
             sloppy,
+            strict: false,
         })
         .boxed()
 }

@@ -366,6 +366,7 @@ fn put() -> BoxedStrategy<Put> {
             value,
             w,
             wait_all,
+            condition: None,
         })
         .boxed()
 }
@@ -376,6 +377,7 @@ fn upload_step() -> BoxedStrategy<UploadStep> {
         etag,
         headers,
         manifest,
+        condition: None,
     };
     prop_oneof![
         (upload_id(), headers(), text()).prop_map(|(id, headers, initiator)| UploadStep::Create {

@@ -130,10 +130,12 @@ const fn number_of(message: &Message) -> usize {
         Message::Announced { .. } => 25,
         Message::Find { .. } => 26,
         Message::FindReply { .. } => 27,
+        Message::Round { .. } => 28,
+        Message::RoundReply { .. } => 29,
     }
 }
 
-const VARIANTS: usize = 28;
+const VARIANTS: usize = 30;
 
 #[test]
 fn every_message_has_a_golden_file() {

@@ -6,6 +6,7 @@ mod arbitrary_messages;
 mod golden;
 mod hostile;
 mod limits;
+mod round_samples;
 mod round_trip;
 mod rows;
 mod samples;

@@ -2,15 +2,16 @@
 
 use holdfast_core::codec::DecodeError;
 use holdfast_core::wire::context::{decode_context, encode_context};
+use holdfast_core::wire::field::Field;
 use holdfast_core::wire::garbage::{decode_garbage, encode_garbage};
 use holdfast_core::wire::hint::{decode_chunk_hint, decode_hint, encode_chunk_hint, encode_hint};
 use holdfast_core::wire::record::{decode_record, decode_row, encode_record, encode_row};
 use holdfast_core::wire::rows::{
-    decode_counts, decode_entry_row, decode_manifest, decode_part, decode_upload, encode_counts, encode_entry_with,
-    encode_manifest, encode_part, encode_upload,
+    decode, decode_counts, decode_entry_row, decode_manifest, decode_part, decode_upload, encode, encode_counts,
+    encode_entry_with, encode_manifest, encode_part, encode_upload,
 };
 
-use crate::samples;
+use crate::{round_samples, samples};
 
 /// Reads bytes, and writes the value again.
 pub type Rewrite = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
@@ -76,5 +77,15 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
             |bytes| Ok(encode_context(&decode_context(bytes)?)),
             vec![("context", encode_context(&samples::context()))],
         ),
+        versioned("register", &round_samples::register()),
+        versioned("proposal", &round_samples::proposal()),
+        versioned("receipt", &round_samples::receipt_row()),
     ]
+}
+
+fn versioned<T: Field>(name: &'static str, sample: &T) -> (Rewrite, Samples) {
+    (
+        |bytes| Ok(encode(&decode::<T>("row", bytes)?, 0)),
+        vec![(name, encode(sample, 0))],
+    )
 }

@@ -193,6 +193,7 @@ pub fn settings() -> BucketSettings {
         r: 1,
         w: 2,
         sloppy: true,
+        strict: false,
     }
 }
 
@@ -223,6 +224,13 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
     let row = |entry, extensions| EntryRow { entry, extensions };
     vec![
         ("entry-bucket", row(RegistryEntry::Bucket(bucket()), Bytes::new())),
+        (
+            "entry-bucket-strict",
+            row(
+                RegistryEntry::Bucket(crate::round_samples::strict_bucket()),
+                Bytes::new(),
+            ),
+        ),
         ("entry-key", row(RegistryEntry::Key(access_key()), Bytes::new())),
         (
             "entry-bucket-extended",
@@ -238,7 +246,7 @@ pub fn count() -> ObjectCount {
     }
 }
 
-fn place() -> Place {
+pub fn place() -> Place {
     Place {
         partition: Partition(513),
         bucket: settings().id,
@@ -247,7 +255,7 @@ fn place() -> Place {
     }
 }
 
-fn object_key() -> ObjectKey {
+pub fn object_key() -> ObjectKey {
     ObjectKey {
         bucket: settings().id,
         key: "a/ключ".to_string(),
@@ -269,7 +277,7 @@ pub fn copy() -> RecordCopy {
     }
 }
 
-fn multipart_row() -> MultipartRow {
+pub fn multipart_row() -> MultipartRow {
     MultipartRow {
         space: Space::Uploads,
         key: place().upload_key(UploadId(5)),
@@ -291,7 +299,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
     for (name, message) in range_messages() {
         add(name, message);
     }
-    for (name, message) in gc_messages() {
+    for (name, message) in gc_messages().into_iter().chain(crate::round_samples::messages()) {
         add(name, message);
     }
     for (name, what) in requests() {
@@ -705,6 +713,7 @@ fn requests() -> Vec<(&'static str, Request)> {
             value,
             w: Some(3),
             wait_all: true,
+            condition: None,
         })
     };
     let object = |body| PutValue::Object {
@@ -798,6 +807,7 @@ fn upload_steps() -> Vec<(&'static str, UploadStep)> {
                 etag: "9e107d9d372bb6826bd81d3542a419d6-2".to_string(),
                 headers: text(&[("content-type", "text/plain")]),
                 manifest: manifest(),
+                condition: None,
             },
         ),
         ("upload-abort", UploadStep::Abort { id }),

@@ -4,10 +4,13 @@
 //! A [`ClusterClient`] turns each operation into requests for a [`RequestHandler`]. That is either
 //! this node's own core or a gateway, which forwards requests to nodes.
 
+mod access_keys;
 mod bodies;
 mod body_memory;
 mod body_reader;
+mod buckets;
 mod context_tokens;
+mod key_leases;
 mod key_lookups;
 mod registry;
 mod requests;
@@ -24,9 +27,11 @@ use holdfast_core::request::{Answer, ReadFault, Request};
 use crate::identity::ClusterSecret;
 use crate::runtime::{RootKey, random_u128};
 
+pub use access_keys::is_valid_key_id;
 pub use bodies::ChunkedWriter;
 pub use body_reader::{BodyReader, LocalChunks};
-pub use registry::{CreateBucket, CreateBucketOutcome, DeleteBucketFault, is_valid_key_id};
+pub use buckets::{CreateBucket, CreateBucketOutcome};
+pub use holdfast_core::registry_change::DeleteBucketFault;
 
 /// Carries out requests: a node's core, or a gateway that forwards them.
 #[async_trait]
@@ -44,7 +49,7 @@ pub trait RequestHandler: Send + Sync + 'static {
     fn cached_key(&self, id: &str) -> CachedKey {
         let registry = self.registry();
         let key = registry.access_key(id);
-        key.map_or(CachedKey::Unknown, |key| CachedKey::Fresh(key.clone()))
+        key.map_or(CachedKey::Unknown, |key| CachedKey::Known(key.clone()))
     }
 
     /// Whether an unknown access key id is worth a read from a majority. A member holds the whole
@@ -78,10 +83,8 @@ pub trait RequestHandler: Send + Sync + 'static {
 /// What is known of an access key without a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CachedKey {
-    /// Current.
-    Fresh(AccessKey),
-    /// Read some time ago. It may be used while it is read again.
-    Stale(AccessKey),
+    /// Good enough while it has a lease, and when no majority answers.
+    Known(AccessKey),
     /// Read too long ago to be used. But the key has existed.
     Expired,
     /// Unknown. The key may be new, or the id may be made up.
@@ -128,6 +131,7 @@ struct Inner {
     /// Memory for bodies in transit.
     bodies: body_memory::BodyMemory,
     key_lookups: key_lookups::KeyLookups,
+    key_leases: key_leases::KeyLeases,
     commit_within_ms: u64,
 }
 
@@ -141,6 +145,7 @@ impl ClusterClient {
             context_key: config.context_key,
             bodies: body_memory::BodyMemory::new(config.body_bytes_max),
             key_lookups: key_lookups::KeyLookups::default(),
+            key_leases: key_leases::KeyLeases::default(),
             commit_within_ms: config.commit_within_ms,
         };
         Self { inner: Arc::new(inner) }

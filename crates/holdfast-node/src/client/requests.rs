@@ -15,7 +15,7 @@ use crate::random::unique_id;
 /// that the client gets a reason and not a broken connection.
 const READ_DEADLINE_MS: u32 = 20_000;
 /// How long the cluster works on a write, in milliseconds.
-const WRITE_DEADLINE_MS: u32 = 30_000;
+pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 /// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 

@@ -14,14 +14,12 @@ use holdfast_core::registry::{Registry, RegistryEntry};
 
 use crate::client::CachedKey;
 
-/// A key is used this long without being read again.
-const KEYS_FRESH_FOR: Duration = Duration::from_secs(30);
-/// A key expires after this long. Then a key that was disabled elsewhere is refused.
+
+/// A key expires after this long. That matters only while no majority answers.
 const KEYS_EXPIRE_AFTER: Duration = Duration::from_secs(60);
 /// Keys that are remembered.
 const KEYS_MAX: usize = 10_000;
-/// Buckets expire after this long. A write to a bucket that was deleted meanwhile is not refused
-/// before.
+/// Buckets expire after this long. Until then, only the nodes refuse a write to a deleted one.
 const BUCKETS_EXPIRE_AFTER: Duration = Duration::from_secs(2);
 /// Buckets that are remembered. Beyond this number all of them are read again.
 const BUCKETS_MAX: usize = 10_000;
@@ -75,8 +73,8 @@ impl RegistryCache {
             return CachedKey::Unknown;
         };
         match now.saturating_duration_since(*as_of) {
-            age if age < KEYS_FRESH_FOR => CachedKey::Fresh(key.clone()),
-            age if age < KEYS_EXPIRE_AFTER => CachedKey::Stale(key.clone()),
+            
+            age if age < KEYS_EXPIRE_AFTER => CachedKey::Known(key.clone()),
             _ => CachedKey::Expired,
         }
     }
@@ -144,12 +142,12 @@ mod tests {
         let (cache, began) = (RegistryCache::default(), Instant::now());
         let (a, b) = (key("A", KeyState::Enabled), key("B", KeyState::Enabled));
         cache.note_entry(&RegistryEntry::Key(a.clone()), began);
-        cache.note_entry(&RegistryEntry::Key(b.clone()), began + KEYS_FRESH_FOR);
+        cache.note_entry(&RegistryEntry::Key(b.clone()), began + KEYS_EXPIRE_AFTER / 2);
         let at = |id: &str, age: Duration| cache.key(id, began + age);
-        assert_eq!(at("A", Duration::ZERO), CachedKey::Fresh(a.clone()));
-        assert_eq!(at("A", KEYS_FRESH_FOR), CachedKey::Stale(a));
+        assert_eq!(at("A", Duration::ZERO), CachedKey::Known(a.clone()));
+        assert_eq!(at("A", KEYS_EXPIRE_AFTER / 2), CachedKey::Known(a));
         assert_eq!(at("A", KEYS_EXPIRE_AFTER), CachedKey::Expired);
-        assert_eq!(at("B", KEYS_EXPIRE_AFTER), CachedKey::Stale(b));
+        assert_eq!(at("B", KEYS_EXPIRE_AFTER), CachedKey::Known(b));
         assert_eq!(at("C", Duration::ZERO), CachedKey::Unknown);
     }
 
@@ -161,7 +159,7 @@ mod tests {
         let disabled = key("A", KeyState::Disabled);
         cache.note_entry(&RegistryEntry::Key(disabled.clone()), written_at);
         cache.note_entry(&RegistryEntry::Key(key("A", KeyState::Enabled)), began);
-        assert_eq!(cache.key("A", written_at), CachedKey::Fresh(disabled));
+        assert_eq!(cache.key("A", written_at), CachedKey::Known(disabled));
         cache.note_entry(&RegistryEntry::Key(key("A", KeyState::Deleted)), written_at);
         assert_eq!(cache.key("A", written_at), CachedKey::Unknown);
     }
@@ -175,7 +173,7 @@ mod tests {
         }
         assert_eq!(cache.read().keys.len(), KEYS_MAX);
         assert_eq!(cache.key("0", began), CachedKey::Unknown);
-        assert!(matches!(cache.key("1", began), CachedKey::Fresh(_)));
+        assert!(matches!(cache.key("1", began), CachedKey::Known(_)));
     }
 
     #[test]

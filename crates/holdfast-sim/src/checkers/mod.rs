@@ -3,12 +3,14 @@
 
 pub mod acked_kept;
 pub mod bodies;
+pub mod chosen;
 pub mod clocks;
 pub mod contexts;
 pub mod converged;
 pub mod dots;
 pub mod durable;
 pub mod forgotten;
+pub mod linearizable;
 pub mod listing;
 pub mod lives;
 pub mod membership;
@@ -72,6 +74,12 @@ pub enum Promise {
     /// A message means the same after encoding and decoding.
     WireFaithful,
     NoPanic,
+    /// The history of a key that only rounds write is linearizable.
+    Linearizable,
+    /// A round applies a request at most once, and never after refusing it.
+    OneOutcome,
+    /// A bucket has one creator, and is not deleted with an acknowledged object in it.
+    BucketsKept,
 }
 
 impl Promise {
@@ -88,6 +96,8 @@ impl Promise {
                 | Self::BytesMatch
                 | Self::ListingsMatch
                 | Self::UploadsKept
+                | Self::Linearizable
+                | Self::BucketsKept
         )
     }
 }

@@ -27,6 +27,7 @@ fn settings() -> BucketSettings {
         r: 2,
         w: 2,
         sloppy: true,
+        strict: false,
     }
 }
 

@@ -111,6 +111,7 @@ impl TestBuckets {
                 r: bucket.r,
                 w: bucket.w,
                 sloppy: bucket.sloppy,
+                strict: false,
             },
             keys: bucket.keys.clone(),
             style: bucket.style,
@@ -184,6 +185,7 @@ impl TaskContext<'_> {
             value,
             w,
             wait_all: self.rng.per_mille(60),
+            condition: None,
         };
         let request = fresh_request(self.rng);
         let now_us = self.world.now_us;

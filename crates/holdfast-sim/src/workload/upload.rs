@@ -175,6 +175,7 @@ impl Upload {
             etag: expected.etag.clone(),
             headers: expected.headers.clone(),
             manifest,
+            condition: None,
         };
         let mut ask = self.ask(cx, complete);
         let key = cx.key(&self.target, &self.key);

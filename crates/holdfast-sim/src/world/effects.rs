@@ -249,6 +249,16 @@ impl World {
         let found = dots::check_message(&monitor.truth, &envelope);
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
+        // Reads prefer the home that coordinates rounds. A lost one is repeated to another home.
+        let is_at_risk = matches!(
+            envelope.message,
+            Message::Round { .. } | Message::Read { .. } | Message::List { .. }
+        );
+        if is_at_risk && monitor.chosen.is_some() && !self.healed && self.rng.per_mille(self.plan.round_loss) {
+            return monitor.trace.line(self.now_us, || {
+                format!("n{from} -> n{to} LOST: {}", trace_text::envelope(&envelope))
+            });
+        }
         let fate = self.network.send(&mut self.rng, self.now_us, from, to, self.plan.holds);
         monitor.trace.line(self.now_us, || {
             let fate = match fate.arrival_us {

@@ -112,6 +112,7 @@ impl World {
             }
             ClusterEvent::ClockOff { .. } => monitor.coverage.note(Situation::ClocksOff),
             ClusterEvent::Filled => monitor.coverage.note(Situation::DisksFilled),
+            ClusterEvent::RegisterDamaged { .. } => monitor.coverage.note(Situation::RegistersDamaged),
             ClusterEvent::Rejoined => monitor.coverage.note(Situation::Rejoins),
             ClusterEvent::GateHeld { .. } => monitor.coverage.note(Situation::BarriersHeld),
             ClusterEvent::Forgotten { .. } => monitor.coverage.note(Situation::BarriersOpened),

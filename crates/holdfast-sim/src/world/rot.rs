@@ -143,6 +143,15 @@ impl World {
                 }
             }
         }
+        // A majority has what matters of these, so one machine may lose any of them.
+        for space in [Space::Registers, Space::Proposals, Space::Receipts] {
+            things.extend(
+                store
+                    .rows(space)
+                    .take(8)
+                    .map(|(key, _)| Thing::Row(space, key.to_vec())),
+            );
+        }
         for (partition, id) in self.chunks_of(store) {
             if store.has_chunk(partition, id) && others.iter().any(|other| other.has_chunk(partition, id)) {
                 things.push(Thing::Chunk(partition, id));

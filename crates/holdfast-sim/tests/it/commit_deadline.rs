@@ -23,6 +23,7 @@ fn put(body: StoredBody) -> Request {
         },
         w: None,
         wait_all: true,
+        condition: None,
     })
 }
 

@@ -50,6 +50,7 @@ impl Client {
             },
             w: None,
             wait_all: false,
+            condition: None,
         };
         cluster.ask_as(self.writes, through, Request::Put(put))
     }

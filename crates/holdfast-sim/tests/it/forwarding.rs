@@ -26,6 +26,7 @@ fn put(body: &'static [u8]) -> Request {
         },
         w: None,
         wait_all: false,
+        condition: None,
     })
 }
 

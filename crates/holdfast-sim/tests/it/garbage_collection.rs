@@ -54,6 +54,7 @@ fn put_entry(members: usize, entry: &RegistryEntry) -> Request {
         },
         w: None,
         wait_all: false,
+        condition: None,
     })
 }
 
@@ -65,6 +66,7 @@ fn delete(cluster: &mut SmallCluster, at: usize, w: u8) {
         value: PutValue::Deletion,
         w: None,
         wait_all: false,
+        condition: None,
     };
     let answer = cluster.ask_as(2, at, Request::Put(what));
     assert!(matches!(answer, Answer::Put(_)), "{answer:?}");

@@ -25,6 +25,7 @@ fn put(name: &str) -> Request {
         },
         w: None,
         wait_all: false,
+        condition: None,
     })
 }
 

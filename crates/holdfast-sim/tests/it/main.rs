@@ -18,6 +18,7 @@ mod planted;
 mod regressions;
 mod repair;
 mod reused_ids;
+mod rounds;
 mod small_cluster;
 mod unresponsive;
 mod wrong_clocks;

@@ -42,6 +42,7 @@ fn small(name: &str) -> Request {
         },
         w: None,
         wait_all: false,
+        condition: None,
     })
 }
 

@@ -19,6 +19,7 @@ fn put(name: &str, etag: &str) -> Request {
         },
         w: None,
         wait_all: true,
+        condition: None,
     })
 }
 

@@ -38,6 +38,7 @@ pub(crate) const fn settings(w: u8) -> BucketSettings {
         r: 2,
         w,
         sloppy: true,
+        strict: false,
     }
 }
 
@@ -63,6 +64,7 @@ pub(crate) fn put(settings: BucketSettings, key: ObjectKey) -> Request {
         },
         w: None,
         wait_all: false,
+        condition: None,
     })
 }
 
@@ -93,6 +95,10 @@ pub(crate) struct SmallCluster {
     pub(crate) starts: u64,
     /// The fault that is planted in each start.
     fault: Option<Planted>,
+    /// The node whose disk syncs nothing.
+    stalled: Option<usize>,
+    /// All messages of rounds are lost.
+    pub(crate) loses_rounds: bool,
 }
 
 impl SmallCluster {
@@ -127,6 +133,8 @@ impl SmallCluster {
             put_aside: BTreeSet::new(),
             again: BTreeSet::new(),
             starts: 0,
+            stalled: None,
+            loses_rounds: false,
             fault,
         };
         for id in 1..=count {
@@ -253,6 +261,24 @@ impl SmallCluster {
         self.restart_as(at, false);
     }
 
+    /// The node's disk syncs nothing until [`Self::cut_power`].
+    pub(crate) const fn stall_disk(&mut self, at: usize) {
+        self.stalled = Some(at);
+    }
+
+    /// The node loses what it has not synced, and is back before the others notice.
+    pub(crate) fn cut_power(&mut self, at: usize) {
+        let config = NodeConfig {
+            kernel: [2; 16],
+            ..self.config(at as u64 + 1, false)
+        };
+        let (node, store) = &mut self.nodes[at];
+        store.crash();
+        (*node, _) = Node::start(config, store).expect("starts");
+        self.stalled = None;
+        (0..self.nodes.len()).for_each(|other| self.feed(at, Input::PeerUp(node_at(other))));
+    }
+
     fn restart_as(&mut self, at: usize, is_disk_lost: bool) {
         self.start_alone(at, is_disk_lost);
         (0..self.nodes.len())
@@ -312,9 +338,18 @@ impl SmallCluster {
             let (node, store) = &mut self.nodes[at];
             let mut effects = Vec::new();
             node.handle(now, input, store, &mut effects);
-            inputs.extend(store.take_events().into_iter().map(|event| (at, reported(event))));
+            if self.stalled != Some(at) {
+                inputs.extend(store.take_events().into_iter().map(|event| (at, reported(event))));
+            }
             for effect in effects {
                 let (to, carried) = match effect {
+                    Effect::Send(
+                        _,
+                        Envelope {
+                            message: Message::Round { .. },
+                            ..
+                        },
+                    ) if self.loses_rounds => continue,
                     Effect::Send(to, envelope) => {
                         if let Some(held) = self.held.get_mut(&(at, to.0 as usize - 1)) {
                             held.push((node_at(at), envelope));

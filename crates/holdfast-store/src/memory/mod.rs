@@ -71,12 +71,18 @@ pub struct MemoryStore {
     chunks: BTreeMap<(Partition, ChunkId), chunks::Chunk>,
     operations: VecDeque<chunks::Operation>,
     full: bool,
+    exhausted: bool,
 }
 
 impl MemoryStore {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Uses up half of the reserve, so that only deletions find room.
+    pub const fn exhaust(&mut self) {
+        (self.full, self.exhausted) = (true, true);
     }
 
     /// Sets whether the disk has only its reserve left. Chunk writes that are completed meanwhile
@@ -123,6 +129,10 @@ impl Storage for MemoryStore {
 
     fn is_full(&self) -> bool {
         self.full
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.full && self.exhausted
     }
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {

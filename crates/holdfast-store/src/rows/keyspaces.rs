@@ -91,7 +91,7 @@ pub(super) fn memtable_bytes_max(id: KeyspaceId, options: &Options) -> u64 {
     match id {
         KeyspaceId::Space(Space::Rows | Space::Bodies) => options.memtable_bytes_max,
         KeyspaceId::Chunks => CHUNKS_MEMTABLE_BYTES,
-        KeyspaceId::Space(Space::HintBodies) => HINT_BODIES_MEMTABLE_BYTES,
+        KeyspaceId::Space(Space::HintBodies | Space::Proposals) => HINT_BODIES_MEMTABLE_BYTES,
         KeyspaceId::Space(
             Space::Meta
             | Space::Uploads
@@ -99,7 +99,9 @@ pub(super) fn memtable_bytes_max(id: KeyspaceId, options: &Options) -> u64 {
             | Space::Counts
             | Space::Hints
             | Space::ChunkHints
-            | Space::Dead,
+            | Space::Dead
+            | Space::Registers
+            | Space::Receipts,
         )
         | KeyspaceId::Marks => SMALL_MEMTABLE_BYTES,
     }

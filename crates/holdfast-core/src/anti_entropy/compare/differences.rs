@@ -163,7 +163,7 @@ impl CompareOp {
         self.is_partial |= result.is_err();
         let rows = result.into_iter().flatten().flat_map(|(rows, _)| rows);
         let rows: Vec<MultipartRow> = rows.collect();
-        match step.serve_write_multipart(&rows, false) {
+        match step.serve_write_multipart(&rows, false, 0) {
             Ok(_) => step.anti_entropy.repair.note_fetched(rows.len() as u64),
             Err(_) => self.is_partial = true,
         }

@@ -47,7 +47,8 @@ impl ForwardOp {
             id: step.new_op(),
             origin,
             attempt: ForwardAttempt::new(candidates, deadline_us),
-            may_stand_in: may_stand_in(&request),
+            // Any node may coordinate a round. It does not vote in it unless it is a home.
+            may_stand_in: may_stand_in(&request) || matches!(&request.what, Request::Put(put) if put.needs_round()),
             request,
             content_ms,
         }
@@ -172,6 +173,15 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             self.origin.answer(step, answer);
             return Progress::Done;
         };
+        match fault {
+            WriteFault::Unmet(_) => return self.fail(step, false, fault),
+            // Every other home would say the same.
+            WriteFault::RequestIdReused
+            | WriteFault::NeedsUpgrade
+            | WriteFault::BucketDeleting
+            | WriteFault::BucketDeleted => return self.fail(step, self.attempt.asked() > 1, fault),
+            _ => {}
+        }
         self.attempt.refused();
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);

@@ -104,7 +104,7 @@ impl PutOp {
             return Err(incoming.refuse(step, fault));
         }
         let is_deletion = matches!(put.value, PutValue::Deletion);
-        if step.storage.is_full() && (!is_deletion || step.storage.is_exhausted()) {
+        if step.storage.is_full() && (!is_deletion || step.storage.refuses_deletions()) {
             return Err(incoming.refuse(step, WriteFault::DiskFull));
         }
         let before = step.read_held(&place, &role).map_err(|_| NotBegun::Damaged)?;

@@ -31,6 +31,7 @@ use crate::place::Place;
 use crate::planted::Planted;
 use crate::quorum::{QuorumState, Tally, Vote};
 use crate::record::{Record, Version};
+use crate::register::round_tick;
 use crate::replica::copies::LocalCopy;
 use crate::replica::hints::Role;
 use crate::replica::sync_queue::SyncWaiter;
@@ -278,6 +279,10 @@ impl PutOp {
                 // The reply may be to a message from before this node stood in for more homes.
                 if usize::from(written.stands_for) >= self.round.stand_ins.owed_by(from).len() {
                     self.round.tally.set(from, Vote::Yes);
+                }
+                // A home with a later round's version shows it, unless that has replaced this write.
+                if written.beyond.is_none() && round_tick(&written.context) > self.version.dot.tick {
+                    self.write_no_more();
                 }
                 self.clocks.retain(|(node, _)| *node != from);
                 self.clocks.push((from, written.context));

@@ -33,6 +33,14 @@ impl PutOp {
         is_due && !step.is_planted(Planted::SecondRoundLeftOut)
     }
 
+    /// A conditional write has replaced this one, and with it all that homes had acknowledged. To
+    /// write once more would undo the conditional write (rule C4).
+    pub(super) const fn write_no_more(&mut self) {
+        if let Phase::Writing { is_last_round, .. } = &mut self.phase {
+            *is_last_round = true;
+        }
+    }
+
     /// Writes once more, above all that homes have shown. Only once: two blind writers must not
     /// chase each other.
     pub(super) fn begin_second_round(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
@@ -44,6 +52,13 @@ impl PutOp {
             Ok(before) => before,
             Err(_) => return self.fail(step, WriteFault::Damaged),
         };
+        if before
+            .as_ref()
+            .is_some_and(|copy| step.is_replaced_by_round(self.version.dot, &copy.record))
+        {
+            self.write_no_more();
+            return self.judge(step);
+        }
         let alive = before
             .as_ref()
             .is_some_and(|copy| copy.record.find(self.version.dot).is_some());

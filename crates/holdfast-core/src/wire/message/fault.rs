@@ -1,6 +1,7 @@
 //! Refusals of homes and faults of coordinators, as bytes.
 
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::condition::Unmet;
 use crate::message::Refusal;
 use crate::request::{ReadFault, StateChange, WriteError, WriteFault};
 use crate::wire::field::Field;
@@ -34,6 +35,8 @@ pub fn read_refusable<T>(
         10 => Refusal::Overloaded,
         11 => Refusal::NotReadYet,
         12 => Refusal::Abstains,
+        13 => Refusal::BucketDeleting,
+        14 => Refusal::BucketDeleted,
         tag => return Err(DecodeError::BadTag { what: "refusal", tag }),
     }))
 }
@@ -52,6 +55,8 @@ const fn number_of(refusal: Refusal) -> u8 {
         Refusal::Overloaded => 10,
         Refusal::NotReadYet => 11,
         Refusal::Abstains => 12,
+        Refusal::BucketDeleting => 13,
+        Refusal::BucketDeleted => 14,
     }
 }
 
@@ -105,6 +110,12 @@ impl Field for WriteFault {
             Self::NoSuchUpload => to.u8(7),
             Self::CommitDeadlinePassed => to.u8(8),
             Self::Overloaded => to.u8(9),
+            Self::Unmet(Unmet::NoObject) => to.u8(10),
+            Self::Unmet(Unmet::OtherObject) => to.u8(11),
+            Self::Contended => to.u8(12),
+            Self::NeedsUpgrade => to.u8(13),
+            Self::BucketDeleting => to.u8(14),
+            Self::BucketDeleted => to.u8(15),
         }
     }
 
@@ -127,6 +138,12 @@ impl Field for WriteFault {
             7 => Self::NoSuchUpload,
             8 => Self::CommitDeadlinePassed,
             9 => Self::Overloaded,
+            10 => Self::Unmet(Unmet::NoObject),
+            11 => Self::Unmet(Unmet::OtherObject),
+            12 => Self::Contended,
+            13 => Self::NeedsUpgrade,
+            14 => Self::BucketDeleting,
+            15 => Self::BucketDeleted,
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "fault of a write",

@@ -5,9 +5,9 @@
 //! fixed offsets, the tag of the message, and its fields. Small bodies are slices of the head, so
 //! they keep all of it in memory.
 //!
-//! A program writes the format level of the layout, which every member can read. It reads that
-//! level and the one before. Today there is one level. A message that cannot be decoded is dropped,
-//! and the sender's deadline passes.
+//! Level 2 only adds tags, so every message still begins with 1. New tags are not sent to a member
+//! that gossip knows to be of level 1. A message that cannot be decoded is dropped, and the
+//! sender's deadline passes.
 
 pub(crate) mod announce;
 pub(crate) mod answer;
@@ -62,7 +62,7 @@ pub fn decode(head: Bytes, payload: Bytes) -> Result<Envelope, DecodeError> {
     let mut payload = Payload(payload);
     let tag = reader.u8()?;
     let message = match tag {
-        WRITE..=READ_CHUNK_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
+        WRITE..=READ_CHUNK_REPLY | ROUND | ROUND_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
         _ => read_range_message(tag, &mut reader)?,
     };
     reader.finish()?;
@@ -125,6 +125,8 @@ const ANNOUNCED: u8 = 26;
 const FIND: u8 = 27;
 
 const FIND_REPLY: u8 = 28;
+const ROUND: u8 = 29;
+const ROUND_REPLY: u8 = 30;
 
 const fn tag_of(message: &Message) -> u8 {
     match message {
@@ -156,6 +158,8 @@ const fn tag_of(message: &Message) -> u8 {
         Message::Announced { .. } => ANNOUNCED,
         Message::Find { .. } => FIND,
         Message::FindReply { .. } => FIND_REPLY,
+        Message::Round { .. } => ROUND,
+        Message::RoundReply { .. } => ROUND_REPLY,
     }
 }
 
@@ -303,6 +307,8 @@ fn write_message(to: &mut Encoder, message: &Message) {
             fingerprint.write(to);
         }
         Message::CompareReply { op, result } => write_reply(to, op, result),
+        Message::Round { op, ask } => write_reply(to, op, ask),
+        Message::RoundReply { op, result } => write_reply(to, op, result),
         Message::GcRequest { .. }
         | Message::GcReply { .. }
         | Message::LeaseRequest { .. }
@@ -436,6 +442,14 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
             id: Field::read(from)?,
             from: from.u32()?,
             length: from.u32()?,
+        },
+        ROUND => Message::Round {
+            op,
+            ask: Field::read(from)?,
+        },
+        ROUND_REPLY => Message::RoundReply {
+            op,
+            result: Field::read(from)?,
         },
         READ_CHUNK_REPLY => Message::ReadChunkReply {
             op,

@@ -53,20 +53,6 @@ impl Field for MultipartRow {
     }
 }
 
-/// The rows of one range, and whether they were cut short.
-impl Field for (Vec<MultipartRow>, bool) {
-    const BYTES_MIN: usize = 2;
-
-    fn write(&self, to: &mut Encoder) {
-        self.0.write(to);
-        to.flag(self.1);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok((Field::read(from)?, from.flag("cut of a range")?))
-    }
-}
-
 impl Field for MultipartRange {
     const BYTES_MIN: usize = 3;
 

@@ -16,7 +16,8 @@ pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
     to.u32(request.deadline_ms);
     match &request.what {
         Request::Put(put) => {
-            to.u8(0);
+            to.u8(if put.condition.is_some() { 7 } else { 0 });
+            put.condition.iter().for_each(|condition| condition.write(to));
             put.write(to);
         }
         Request::Get(get) => {
@@ -58,6 +59,13 @@ pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Res
             4 => Request::ReadChunk(Field::read(from)?),
             5 => Request::Upload(Field::read(from)?),
             6 => Request::Count(Field::read(from)?),
+            7 => {
+                let condition = Some(Field::read(from)?);
+                Request::Put(Put {
+                    condition,
+                    ..Field::read(from)?
+                })
+            }
             tag => return Err(DecodeError::BadTag { what: "request", tag }),
         },
     })
@@ -127,6 +135,8 @@ impl Field for Put {
             value: Field::read(from)?,
             w: Field::read(from)?,
             wait_all: from.flag("wait for all homes")?,
+            // The tag of the request tells whether there is one.
+            condition: None,
         })
     }
 }

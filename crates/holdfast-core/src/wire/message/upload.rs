@@ -51,12 +51,14 @@ impl Field for UploadStep {
                 etag,
                 headers,
                 manifest,
+                condition,
             } => {
-                to.u8(3);
+                to.u8(if condition.is_some() { 6 } else { 3 });
                 id.write(to);
                 to.str(etag);
                 write_headers(to, headers);
                 manifest.write(to);
+                condition.iter().for_each(|condition| condition.write(to));
             }
             Self::Abort { id } => {
                 to.u8(4);
@@ -88,11 +90,12 @@ impl Field for UploadStep {
                 part: Field::read(from)?,
             },
             2 => Self::Read { id: Field::read(from)? },
-            3 => Self::Complete {
+            tag @ (3 | 6) => Self::Complete {
                 id: Field::read(from)?,
                 etag: from.str("etag", ETAG_BYTES_MAX)?,
                 headers: read_headers(from)?,
                 manifest: Field::read(from)?,
+                condition: (tag == 6).then(|| Field::read(from)).transpose()?,
             },
             4 => Self::Abort { id: Field::read(from)? },
             5 => Self::List {

@@ -1,0 +1,171 @@
+//! The last step of a round: the homes merge the chosen record, and the clients get their answers
+//! (rule C3).
+//!
+//! **Invariant**: no client is told a decision before a majority has synced the commit. So a plain
+//! get that follows the answer sees what the round saw, after a refusal too.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::context::Context;
+use crate::coordinators::round::decide::Decision;
+use crate::coordinators::round::write::RoundWrite;
+use crate::coordinators::{CoordinatorLayer, CoordinatorStep, unchanged, unknown, write_fault};
+use crate::ids::NodeId;
+use crate::message::{Message, OpId, Refusal};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::planted::Planted;
+use crate::quorum::{Tally, Vote};
+use crate::replica::step::About;
+use crate::request::{Answer, PutOutcome, WriteFault};
+use crate::round_message::{Proposal, RoundId, RoundRequest};
+
+/// How long slow homes are sent the commit when no client waits for them, in milliseconds.
+const STRAGGLE_MS: u64 = 5_000;
+
+pub(super) struct CommitOp {
+    id: OpId,
+    commit: RoundRequest,
+    about: About,
+    /// The context of the chosen record.
+    context: Context,
+    siblings: u32,
+    body_bytes: usize,
+    unanswered: Vec<(RoundWrite, Decision)>,
+    tally: Tally,
+    refusal: Option<Refusal>,
+    until_us: u64,
+}
+
+impl CommitOp {
+    /// Sends the commit now, so that it reaches each home before the key's next prepare.
+    pub(super) fn spawn(
+        step: &mut CoordinatorStep<'_>,
+        round: RoundId,
+        proposal: Proposal,
+        decided: Vec<(RoundWrite, Decision)>,
+        content_ms: u64,
+    ) {
+        let written = decided.iter().filter(|(_, decision)| decision.is_ok());
+        let settings_version = written
+            .filter_map(|(write, _)| write.adds_data_under)
+            .max()
+            .unwrap_or(0);
+        let op = Self {
+            id: step.new_op(),
+            about: About {
+                settings_version,
+                ..About::as_of(content_ms)
+            },
+            context: proposal.copy.record.context().clone(),
+            siblings: proposal.copy.record.sibling_count() as u32,
+            body_bytes: proposal.copy.bodies.iter().map(|(_, body)| body.len()).sum(),
+            unanswered: decided,
+            tally: step.voters(&round.place, round.n),
+            refusal: None,
+            until_us: step.now.after_ms(STRAGGLE_MS),
+            commit: RoundRequest::Commit(round, proposal),
+        };
+        op.send(step);
+        step.spawned.push(Box::new(op));
+    }
+
+    fn send(&self, step: &mut CoordinatorStep<'_>) {
+        for home in self.tally.with(Vote::Asked) {
+            step.ask_home(home, self.id, &self.commit, self.about);
+        }
+    }
+
+    fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        for (write, decision) in core::mem::take(&mut self.unanswered) {
+            match self.answer(step, &write, &decision) {
+                Some(answer) => write.origin.answer(step, answer),
+                None => self.unanswered.push((write, decision)),
+            }
+        }
+        let deadline_us = self.unanswered.iter().map(|(write, _)| write.deadline_us).min();
+        if deadline_us.is_none() && (self.tally.is_settled() || step.now.mono_us >= self.until_us) {
+            return Progress::Done;
+        }
+        Progress::Until(step.now.after_ms(RESEND_MS).min(deadline_us.unwrap_or(self.until_us)))
+    }
+
+    /// The answer to a write. `None`: it has to wait for more homes.
+    fn answer(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, decision: &Decision) -> Option<Answer> {
+        let (needed, synced) = (write.w.max(self.tally.needed()) as u8, self.tally.yes() as u8);
+        let (reached, is_late) = (self.tally.possible() as u8, step.now.mono_us >= write.deadline_us);
+        let down = || self.tally.with(Vote::Down).collect();
+        if reached < needed {
+            return Some(unknown(self.refusal.map_or_else(
+                || WriteFault::Unavailable {
+                    needed,
+                    reached,
+                    down: down(),
+                },
+                write_fault,
+            )));
+        }
+        if synced < needed && !step.is_planted(Planted::AnswerBeforeCommit) {
+            return is_late.then_some(unknown(WriteFault::TimedOut { needed, synced }));
+        }
+        let (dot, context) = match decision {
+            Ok(_) if step.now.mono_us < write.waits_for_all_us && !self.tally.is_settled() => return None,
+            Ok(written) => written.clone(),
+            Err(fault) => return Some(unchanged(fault.clone())),
+        };
+        Some(Answer::Put(PutOutcome {
+            dot,
+            context,
+            etag: write.content.etag.clone(),
+            siblings: self.siblings,
+            coordinator: step.me(),
+            preference_list: self.tally.homes().collect(),
+            written: self.tally.with(Vote::Yes).collect(),
+            pending: self.tally.with(Vote::Asked).collect(),
+            down: down(),
+            hinted: Vec::new(),
+            clocks: self
+                .tally
+                .with(Vote::Yes)
+                .map(|home| (home, self.context.clone()))
+                .collect(),
+        }))
+    }
+}
+
+impl Operation<CoordinatorLayer> for CommitOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn straggling_bytes(&self) -> Option<usize> {
+        self.unanswered.is_empty().then_some(self.body_bytes)
+    }
+
+    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.judge(step)
+    }
+
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
+        // A home that is busy, or repairs its copy, is asked again.
+        if let Message::RoundReply { result, .. } = message
+            && !matches!(result, Err(Refusal::Overloaded | Refusal::Damaged | Refusal::Io))
+        {
+            self.tally.set(from, if result.is_ok() { Vote::Yes } else { Vote::No });
+            self.refusal = self
+                .refusal
+                .or(result.err().filter(|refusal| *refusal != Refusal::Abstains));
+        }
+        self.judge(step)
+    }
+
+    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.send(step);
+        self.judge(step)
+    }
+
+    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
+        self.tally.set(node, Vote::Down);
+        self.judge(step)
+    }
+}

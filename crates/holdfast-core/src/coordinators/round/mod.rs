@@ -1,0 +1,165 @@
+//! Rounds: conditional writes, and all writes of strict buckets (rules C1 to C5, C8).
+//!
+//! The writes of a key wait in a queue, and one round decides all that wait:
+//!
+//! 1. `propose.rs` asks the homes for a promise, and for what they hold.
+//! 2. `decide.rs` tests each write's condition in turn, and builds the record that results.
+//! 3. `propose.rs` asks the homes to accept that record. With a majority it is chosen.
+//! 4. `commit.rs` has the homes merge the record into their own, and answers the clients.
+//!
+//! Writes go to the first home that answers, so that rounds seldom compete. Safety never depends on
+//! that: any node may run a round at any time.
+
+mod commit;
+mod decide;
+mod propose;
+mod strict_read;
+mod write;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::put::IncomingPut;
+use crate::coordinators::round::propose::ProposeOp;
+use crate::coordinators::round::write::RoundWrite;
+use crate::ids::NodeId;
+use crate::place::Place;
+use crate::planted::Planted;
+use crate::quorum::{Tally, Vote, majority};
+use crate::register::Ballot;
+use crate::request::WriteFault;
+
+/// Writes that may wait for the rounds of one key.
+const QUEUED_PER_KEY_MAX: usize = 1_024;
+
+/// What a node has done in rounds since its start.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct RoundStats {
+    /// Rounds of this node whose proposal was chosen.
+    pub chosen: u64,
+    /// Rounds of this node that met a higher ballot and began again.
+    pub outbid: u64,
+    /// Keys for which this node has accepted a proposal and waits for the commit.
+    pub unfinished: usize,
+}
+
+/// The rounds that this node coordinates.
+#[derive(Default)]
+pub(crate) struct Rounds {
+    /// A key has a queue exactly while it has a [`ProposeOp`].
+    queues: BTreeMap<Place, VecDeque<RoundWrite>>,
+    /// Writes in all queues, and in the rounds that are not chosen yet.
+    waiting: usize,
+    /// The highest number in a ballot that this run has issued or met.
+    ballot_number: u64,
+    stats: RoundStats,
+}
+
+impl Rounds {
+    pub(crate) const fn waiting(&self) -> usize {
+        self.waiting
+    }
+
+    pub(crate) const fn stats(&self) -> RoundStats {
+        self.stats
+    }
+}
+
+impl CoordinatorStep<'_> {
+    /// Adds a write to the next round of its key.
+    pub(crate) fn begin_round_write(&mut self, incoming: IncomingPut) {
+        self.enqueue(incoming, false);
+    }
+
+    /// Answers the completion of an upload that is completed already, by the receipt or the version
+    /// of the first completion. Its chunks may be gone, so it must not be written again (rule D10).
+    pub(crate) fn repeat_completion(&mut self, incoming: IncomingPut) {
+        self.enqueue(incoming, true);
+    }
+
+    fn enqueue(&mut self, incoming: IncomingPut, is_repeated: bool) {
+        let (place, n) = (
+            self.place(&incoming.put.settings, &incoming.put.key),
+            incoming.put.settings.n,
+        );
+        let write = RoundWrite::new(self, incoming, is_repeated);
+        let queue = self.queue_of(&place, n);
+        if queue.len() >= QUEUED_PER_KEY_MAX {
+            self.note_refused();
+            return write.fail(self, WriteFault::Overloaded);
+        }
+        queue.push_back(write);
+        self.coordinators.rounds.waiting += 1;
+    }
+
+    fn queue_of(&mut self, place: &Place, n: u8) -> &mut VecDeque<RoundWrite> {
+        if !self.coordinators.rounds.queues.contains_key(place) {
+            let op = ProposeOp::new(self, place.clone(), n);
+            self.spawned.push(Box::new(op));
+        }
+        self.coordinators.rounds.queues.entry(place.clone()).or_default()
+    }
+
+    /// Runs a round without a write. It commits the key's unfinished proposal, or buries it.
+    fn finish_round(&mut self, place: &Place) {
+        if let Some(n) = self.n_of_register(place) {
+            self.queue_of(place, n);
+        }
+    }
+
+    pub(crate) fn finish_overdue_rounds(&mut self) {
+        for place in self.take_overdue_rounds() {
+            self.finish_round(&place);
+        }
+    }
+
+    /// The homes that should coordinate a key's rounds rather than this node, best first.
+    pub(crate) fn better_proposers(&self, place: &Place, n: u8) -> Vec<NodeId> {
+        let before = self
+            .layout()
+            .homes(place.partition, n)
+            .take_while(|home| *home != self.me());
+        before
+            .filter(|home| self.is_up(*home) && !self.is_unresponsive(*home) && !self.lacks_rounds(*home))
+            .collect()
+    }
+
+    fn new_ballot(&mut self, place: &Place) -> Ballot {
+        let promised = self.read_register(place).unwrap_or_default().promised;
+        let rounds = &mut self.coordinators.rounds;
+        rounds.ballot_number = rounds.ballot_number.max(promised.number).saturating_add(1);
+        let run = if self.is_planted(Planted::BallotReused) {
+            self.me().0
+        } else {
+            self.config.fresh_actor.0
+        };
+        Ballot {
+            number: self.coordinators.rounds.ballot_number,
+            run,
+        }
+    }
+
+    /// A count that needs a majority of a key's homes. Those that are up are noted as asked.
+    fn voters(&self, place: &Place, n: u8) -> Tally {
+        let count = self.layout().homes_count(n);
+        let needed = if self.is_planted(Planted::MajorityOfOne) {
+            1
+        } else {
+            majority(count)
+        };
+        let keeps_seat = |node: &NodeId| self.is_up(*node) || !self.is_planted(Planted::StandInVotes);
+        let homes: Vec<NodeId> = self
+            .layout()
+            .preference_list(place.partition)
+            .filter(keeps_seat)
+            .take(count)
+            .collect();
+        let mut tally = Tally::new(homes.iter().copied(), needed);
+        for home in homes {
+            tally.set(home, if self.is_up(home) { Vote::Asked } else { Vote::Down });
+        }
+        tally
+    }
+}

@@ -1,0 +1,362 @@
+//! The proposer of one key: prepare and accept, round after round, until no write waits (rule C1).
+//!
+//! **Invariants**: a ballot has one proposal. Votes count only for the life of a vote after they
+//! were asked for, which is what a home without registers waits out (rule C6).
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use crate::coordinators::round::commit::CommitOp;
+use crate::coordinators::round::decide::{Decision, Draft};
+use crate::coordinators::round::write::RoundWrite;
+use crate::coordinators::{CoordinatorLayer, CoordinatorStep, Origin, timed_out_write, unchanged, write_fault};
+use crate::fingerprint::Digest;
+use crate::ids::NodeId;
+use crate::message::{Message, OpId, RecordCopy, Refusal};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::place::Place;
+use crate::planted::Planted;
+use crate::quorum::{QuorumState, Tally, Vote};
+use crate::random::SeededRandom;
+use crate::register::Ballot;
+use crate::replica::step::About;
+use crate::request::{WantedBodies, WriteFault};
+use crate::round_message::{PrepareReply, RoundId, RoundReply, RoundRequest};
+
+/// Writes that one round decides.
+const BATCH_MAX: usize = 64;
+/// A proposal that inherits this many receipts takes no new write, so that it stays small.
+const INHERITED_MAX: usize = 2 * BATCH_MAX;
+/// The longest pause after a higher ballot was met, in microseconds.
+const BACKOFF_US_MAX: u64 = 1_000_000;
+/// The pause after homes have refused, in milliseconds.
+const REFUSED_PAUSE_MS: u64 = 200;
+/// Pauses before such a refusal is told. They outlast a home's wait after its start (rule S1).
+const REFUSED_MAX: u32 = 30;
+
+pub(super) struct ProposeOp {
+    id: OpId,
+    place: Place,
+    n: u8,
+    /// The writes of the present round. `None`: one whose deadline has passed.
+    batch: Vec<Option<RoundWrite>>,
+    /// What the homes are asked. `None`: the proposer pauses.
+    ask: Option<RoundRequest>,
+    tally: Tally,
+    refusal: Option<Refusal>,
+    /// This node's copy at the prepare.
+    own: RecordCopy,
+    promises: Vec<PrepareReply>,
+    /// One for each of `batch`, once the proposal is made.
+    decisions: Vec<Option<Decision>>,
+    /// When the round began, in Unix milliseconds. No record in it was read earlier (rule G2).
+    content_ms: u64,
+    asked_us: u64,
+    wake_us: u64,
+    /// Rounds in a row that met a higher ballot.
+    outbid: u32,
+    /// Rounds in a row that too many homes refused.
+    refused: u32,
+}
+
+impl ProposeOp {
+    pub(super) fn new(step: &mut CoordinatorStep<'_>, place: Place, n: u8) -> Self {
+        Self {
+            id: step.new_op(),
+            tally: step.voters(&place, n),
+            place,
+            n,
+            batch: Vec::new(),
+            ask: None,
+            refusal: None,
+            own: RecordCopy::default(),
+            promises: Vec::new(),
+            decisions: Vec::new(),
+            content_ms: 0,
+            asked_us: 0,
+            wake_us: 0,
+            outbid: 0,
+            refused: 0,
+        }
+    }
+
+    fn queue<'s>(&self, step: &'s mut CoordinatorStep<'_>) -> &'s mut VecDeque<RoundWrite> {
+        step.coordinators.rounds.queues.entry(self.place.clone()).or_default()
+    }
+
+    /// Answers the writes, in this round or behind it, for which `fault_of` has an error.
+    fn fail(&mut self, step: &mut CoordinatorStep<'_>, fault_of: impl Fn(&RoundWrite) -> Option<WriteFault>) {
+        let mut queue = core::mem::take(self.queue(step));
+        let mut fails = |write: &RoundWrite| {
+            let Some(fault) = fault_of(write) else { return false };
+            step.coordinators.rounds.waiting -= 1;
+            write.fail(step, fault);
+            true
+        };
+        for write in &mut self.batch {
+            write.take_if(|write| fails(write));
+        }
+        queue.retain(|write| !fails(write));
+        *self.queue(step) = queue;
+    }
+
+    fn fail_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
+        let (now_us, timed_out, was_outbid) = (step.now.mono_us, timed_out_write(&self.tally), self.outbid > 0);
+        self.fail(step, |write| {
+            (write.deadline_us <= now_us).then(|| {
+                if was_outbid && !write.is_proposed {
+                    WriteFault::Contended
+                } else {
+                    timed_out.clone()
+                }
+            })
+        });
+    }
+
+    /// Fails the writes that need more homes than can take part.
+    fn fail_unavailable(&mut self, step: &mut CoordinatorStep<'_>) {
+        let down: Vec<NodeId> = self.tally.with(Vote::Down).chain(self.tally.with(Vote::No)).collect();
+        let (reached, majority) = (self.tally.possible(), self.tally.needed());
+        self.fail(step, |write| {
+            let needed = write.w.max(majority);
+            (reached < needed).then(|| WriteFault::Unavailable {
+                needed: needed as u8,
+                reached: reached as u8,
+                down: down.clone(),
+            })
+        });
+    }
+
+    /// Begins the next round if a write waits for one.
+    fn next_round(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.fail_overdue(step);
+        if self.batch.iter().any(Option::is_some) || !self.queue(step).is_empty() {
+            return self.prepare(step);
+        }
+        step.coordinators.rounds.queues.remove(&self.place);
+        Progress::Done
+    }
+
+    fn prepare(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.tally = step.voters(&self.place, self.n);
+        if self.has_older_home(step) {
+            self.fail(step, |_| Some(WriteFault::NeedsUpgrade));
+            return self.next_round(step);
+        }
+        self.fail_unavailable(step);
+        if self.tally.verdict() == QuorumState::Unreachable {
+            return self.next_round(step);
+        }
+        self.batch.retain(Option::is_some);
+        let queue = self.queue(step);
+        let taken = queue.len().min(BATCH_MAX - self.batch.len());
+        self.batch.extend(queue.drain(..taken).map(Some));
+
+        let (own, known) = self.read_own(step).unzip();
+        self.own = own.unwrap_or_default();
+        self.promises.clear();
+        self.content_ms = step.now.wall_ms;
+        let prepare = RoundRequest::Prepare {
+            round: RoundId {
+                place: self.place.clone(),
+                n: self.n,
+                ballot: step.new_ballot(&self.place),
+            },
+            known,
+            requests: self.batch.iter().flatten().map(|write| write.receipt).collect(),
+            adds_data: self.batch.iter().flatten().any(|write| write.adds_data_under.is_some()),
+        };
+        self.ask_homes(step, prepare)
+    }
+
+    fn has_older_home(&self, step: &CoordinatorStep<'_>) -> bool {
+        self.tally.with(Vote::Asked).any(|home| step.lacks_rounds(home))
+    }
+
+    fn read_own(&self, step: &CoordinatorStep<'_>) -> Option<(RecordCopy, Digest)> {
+        if step.abstains() || self.tally.get(step.me()).is_none() {
+            return None;
+        }
+        let (copy, digest) = step.read_copy_and_digest(&self.place).ok()??;
+        let bodies = step.read_bodies(&self.place, &copy.record, WantedBodies::All).ok()?;
+        Some((
+            RecordCopy {
+                record: copy.record,
+                bodies,
+            },
+            digest,
+        ))
+    }
+
+    /// Asks under a new id, so that late replies to the last question find no operation.
+    fn ask_homes(&mut self, step: &mut CoordinatorStep<'_>, ask: RoundRequest) -> Progress {
+        (self.id, self.ask, self.refusal) = (step.new_op(), Some(ask), None);
+        self.asked_us = step.now.mono_us;
+        self.send(step);
+        self.judge(step)
+    }
+
+    fn send(&mut self, step: &mut CoordinatorStep<'_>) {
+        let Some(ask) = &self.ask else { return };
+        for home in self.tally.with(Vote::Asked) {
+            step.ask_home(home, self.id, ask, About::as_of(self.content_ms));
+        }
+        self.wake_us = step.now.after_ms(RESEND_MS);
+    }
+
+    fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.ask.is_none() {
+            return Progress::Until(self.wake_us);
+        }
+        if step.now.mono_us > self.asked_us + step.config.vote_life_ms() * 1_000 || step.is_outlived(self.content_ms) {
+            return self.next_round(step);
+        }
+        match self.tally.verdict() {
+            QuorumState::Pending => Progress::Until(self.wake_us),
+            QuorumState::Unreachable => self.lacks_majority(step),
+            QuorumState::Met => match self.ask.take() {
+                Some(RoundRequest::Prepare { round, .. }) => self.propose(step, round),
+                Some(RoundRequest::Accept(round, proposal)) => {
+                    let decided = self.take_decided(step);
+                    CommitOp::spawn(step, round, proposal, decided, self.content_ms);
+                    step.coordinators.rounds.stats.chosen += 1;
+                    (self.outbid, self.refused) = (0, 0);
+                    // The next prepare follows the commit at once, so that both share a sync.
+                    self.next_round(step)
+                }
+                _ => self.next_round(step),
+            },
+        }
+    }
+
+    fn propose(&mut self, step: &mut CoordinatorStep<'_>, round: RoundId) -> Progress {
+        self.fail_overdue(step);
+        let (own, promises) = (core::mem::take(&mut self.own), core::mem::take(&mut self.promises));
+        // A clock that is far ahead finds all promises expired. The lower reading keeps a clock that
+        // has jumped during the round out of the ticks, too (rule S4).
+        let mut draft = Draft::new(step, own, promises, self.content_ms.min(step.now.wall_ms));
+        self.decisions.clear();
+        if draft.receipt_count() < INHERITED_MAX {
+            for write in &mut self.batch {
+                self.decisions.push(write.as_mut().map(|write| {
+                    write.is_proposed = true;
+                    draft.decide(step, write)
+                }));
+            }
+        }
+        if step.is_planted(Planted::RefusalWithoutAccept)
+            && self.decisions.iter().flatten().all(Result::is_err)
+            && !self.decisions.is_empty()
+        {
+            for (write, decision) in self.take_decided(step) {
+                decision
+                    .err()
+                    .into_iter()
+                    .for_each(|fault| write.origin.answer(step, unchanged(fault)));
+            }
+            return self.next_round(step);
+        }
+        self.tally = step.voters(&self.place, self.n);
+        self.ask_homes(step, RoundRequest::Accept(round, draft.into_proposal()))
+    }
+
+    fn take_decided(&mut self, step: &mut CoordinatorStep<'_>) -> Vec<(RoundWrite, Decision)> {
+        let pairs = self.batch.iter_mut().zip(self.decisions.drain(..));
+        let decided: Vec<_> = pairs
+            .filter_map(|(write, decision)| write.take().zip(decision))
+            .collect();
+        step.coordinators.rounds.waiting -= decided.len();
+        decided
+    }
+
+    fn lacks_majority(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.refused += 1;
+        let adds_data = matches!(self.ask, Some(RoundRequest::Prepare { adds_data: true, .. }));
+        match self.refusal {
+            // The homes have just started, or are repairing their copies.
+            Some(Refusal::Abstains | Refusal::Damaged) if self.refused < REFUSED_MAX => {
+                return self.pause(step, REFUSED_PAUSE_MS * 1_000);
+            }
+            Some(Refusal::DiskFull) if adds_data => {
+                self.fail(step, |write| write.adds_data_under.map(|_| WriteFault::DiskFull))
+            }
+            None | Some(Refusal::Abstains) => self.fail_unavailable(step),
+            Some(refusal) => self.fail(step, |_| Some(write_fault(refusal))),
+        }
+        self.next_round(step)
+    }
+
+    /// Gives the other proposer time to finish: a random multiple of what this step has taken.
+    fn back_off(&mut self, step: &mut CoordinatorStep<'_>, higher: Ballot) -> Progress {
+        let rounds = &mut step.coordinators.rounds;
+        rounds.ballot_number = rounds.ballot_number.max(higher.number);
+        rounds.stats.outbid += 1;
+        self.outbid += 1;
+        let took_us = (step.now.mono_us - self.asked_us).clamp(2_000, BACKOFF_US_MAX);
+        let bound_us = (took_us << self.outbid.min(10)).min(BACKOFF_US_MAX);
+        let pause_us = SeededRandom::new(step.config.gossip_seed ^ self.id.0).below(bound_us as u32);
+        self.pause(step, pause_us.into())
+    }
+
+    fn pause(&mut self, step: &mut CoordinatorStep<'_>, pause_us: u64) -> Progress {
+        (self.id, self.ask, self.wake_us) = (step.new_op(), None, step.now.after_us(pause_us));
+        Progress::Until(self.wake_us)
+    }
+}
+
+impl Operation<CoordinatorLayer> for ProposeOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.prepare(step)
+    }
+
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
+        if let Message::RoundReply { result, .. } = message
+            && self.tally.get(from) == Some(Vote::Asked)
+        {
+            match result {
+                Ok(RoundReply::Outbid(higher)) => return self.back_off(step, higher),
+                Ok(RoundReply::Promised(promise)) => {
+                    self.promises.push(*promise);
+                    self.tally.set(from, Vote::Yes);
+                }
+                Ok(RoundReply::Stored) => self.tally.set(from, Vote::Yes),
+                Ok(RoundReply::Page(_)) => {}
+                Err(refusal) => {
+                    self.refusal.get_or_insert(refusal);
+                    self.tally.set(from, Vote::No);
+                }
+            }
+        }
+        self.judge(step)
+    }
+
+    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        // A new round also reaches homes that have returned.
+        let has_returned = self.tally.with(Vote::Down).any(|home| step.is_up(home));
+        if self.ask.is_none() || has_returned || self.has_older_home(step) {
+            return self.next_round(step);
+        }
+        self.fail_overdue(step);
+        step.note_unanswered(&self.tally.asked(), self.asked_us);
+        for write in self.batch.iter().flatten() {
+            // The node that forwarded the write would otherwise begin a competing round elsewhere.
+            if let Origin::Forwarded { up_to, .. } = write.origin {
+                write.origin.request_lease(step, self.id, up_to);
+            }
+        }
+        for home in self.tally.with(Vote::No).collect::<Vec<_>>() {
+            self.tally.ask_again(home);
+        }
+        self.send(step);
+        self.judge(step)
+    }
+
+    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
+        self.tally.set(node, Vote::Down);
+        self.judge(step)
+    }
+}

@@ -1,0 +1,112 @@
+//! A client's write while it waits for a round.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::codec::Encoder;
+use crate::condition::{Unmet, WriteCondition};
+use crate::content::Content;
+use crate::context::Context;
+use crate::coordinators::contents::content_of;
+use crate::coordinators::put::IncomingPut;
+use crate::coordinators::{CoordinatorStep, Origin, unchanged, unknown};
+use crate::ids::{RequestId, SYSTEM_BUCKET};
+use crate::message::MultipartRow;
+use crate::record::Record;
+use crate::request::WriteFault;
+use crate::wire::field::Field;
+use crate::wire::record::bytes_digest;
+
+pub(super) struct RoundWrite {
+    pub(super) origin: Origin,
+    /// The id that the version keeps.
+    pub(super) request: RequestId,
+    /// The id of the receipt.
+    pub(super) receipt: RequestId,
+    pub(super) fingerprint: u64,
+    pub(super) content: Content,
+    pub(super) body: Bytes,
+    /// The row of the upload that the write completes.
+    pub(super) uploads: Vec<MultipartRow>,
+    condition: WriteCondition,
+    /// What the client had read, if it said so.
+    context: Option<Context>,
+    /// The version of the bucket's settings, if the write stores an object there (rule B4).
+    pub(super) adds_data_under: Option<u64>,
+    /// Homes that must have synced the commit, if that is more than a majority.
+    pub(super) w: usize,
+    /// Until when the answer waits for every home that is up. That leaves time for the way back.
+    pub(super) waits_for_all_us: u64,
+    pub(super) deadline_us: u64,
+    /// The write may only be recognised, and not be done.
+    pub(super) is_repeated: bool,
+    /// A proposal with this write may exist, so no error may say that nothing has changed.
+    pub(super) is_proposed: bool,
+}
+
+impl RoundWrite {
+    pub(super) fn new(step: &CoordinatorStep<'_>, incoming: IncomingPut, is_repeated: bool) -> Self {
+        let IncomingPut { put, request, .. } = incoming;
+        let (content, body) = content_of(&put.value);
+        let condition = *put.condition.unwrap_or_default();
+        let fingerprint = fingerprint(&content, &condition);
+        Self {
+            origin: incoming.origin,
+            request,
+            // Every completion has the id of its upload. One with another condition is no retry.
+            receipt: if incoming.multipart.is_empty() {
+                request
+            } else {
+                RequestId(request.0 ^ u128::from(fingerprint))
+            },
+            fingerprint,
+            adds_data_under: (!content.is_deletion() && put.settings.id != SYSTEM_BUCKET)
+                .then_some(put.settings.version),
+            content,
+            body,
+            uploads: incoming.multipart,
+            condition,
+            context: put.context,
+            w: usize::from(put.w.unwrap_or(put.settings.w)).min(step.layout().homes_count(put.settings.n)),
+            waits_for_all_us: if put.wait_all {
+                step.now.after_ms(u64::from(incoming.deadline_ms) / 2)
+            } else {
+                0
+            },
+            deadline_us: step.now.after_ms(incoming.deadline_ms.into()),
+            is_repeated,
+            is_proposed: incoming.may_have_begun,
+        }
+    }
+
+    /// A round leaves no siblings. So a context is a condition, too: it must cover all that lives.
+    pub(super) fn check(&self, record: &Record) -> Result<(), Unmet> {
+        self.condition.check(record)?;
+        match &self.context {
+            Some(context) if record.holds_beyond(context) => Err(Unmet::OtherObject),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn fail(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) {
+        self.origin.answer(
+            step,
+            if self.is_proposed {
+                unknown(fault)
+            } else {
+                unchanged(fault)
+            },
+        );
+    }
+}
+
+/// Hashes what two attempts at one write have in common. Their chunks may differ.
+fn fingerprint(content: &Content, condition: &WriteCondition) -> u64 {
+    let mut bytes = Encoder::with_capacity(128);
+    bytes.flag(content.is_deletion());
+    bytes.u64(content.size);
+    bytes.str(&content.etag);
+    condition.write(&mut bytes);
+    u128::from_be_bytes(bytes_digest(bytes.as_slice()).0) as u64
+}

@@ -1,0 +1,197 @@
+//! A home's part in a round: it promises, accepts and commits (rules C1, C3).
+//!
+//! **Invariants**: a vote is answered only when it is synced. A home that may have forgotten a vote
+//! does not vote (rule C6). Only a commit changes the record, so readers and anti-entropy never meet
+//! a value that was not chosen.
+
+use alloc::boxed::Box;
+
+use crate::fingerprint::Digest;
+use crate::ids::{NodeId, RequestId, SYSTEM_BUCKET, Tick};
+use crate::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
+use crate::planted::Planted;
+use crate::register::round_tick;
+use crate::replica::ReplicaStep;
+use crate::replica::rejoin::RejoinOp;
+use crate::replica::step::About;
+use crate::request::WantedBodies;
+use crate::round_message::{PrepareReply, Proposal, RoundId, RoundReply, RoundRequest};
+use crate::storage::{Batch, Space, WriteSeq};
+use crate::wire::ROUNDS_LEVEL;
+
+/// A reply, and the batch that must be synced before it leaves.
+type Voted = Result<(RoundReply, WriteSeq), Refusal>;
+
+impl ReplicaStep<'_> {
+    /// Whether gossip says that a member runs a release without rounds (rule L8).
+    pub(crate) fn lacks_rounds(&self, node: NodeId) -> bool {
+        self.membership
+            .gossip
+            .facts_of(node)
+            .is_some_and(|facts| facts.format_level < ROUNDS_LEVEL)
+    }
+
+    /// Asks a home. This node answers itself without the network.
+    pub(crate) fn ask_home(&mut self, home: NodeId, op: OpId, ask: &RoundRequest, about: About) {
+        if home == self.me() {
+            return self.serve_round(home, op, ask, about.settings_version);
+        }
+        self.send(
+            home,
+            Message::Round {
+                op,
+                ask: Box::new(ask.clone()),
+            },
+            about,
+        );
+    }
+
+    pub(super) fn serve_round(&mut self, from: NodeId, op: OpId, ask: &RoundRequest, settings_version: u64) {
+        let voted = match ask {
+            _ if self.refuses_more() => Err(Refusal::Overloaded),
+            RoundRequest::Commit(round, proposal) => self.commit(round, proposal, settings_version),
+            _ if self.abstains() && !self.is_planted(Planted::VoteWithoutRegisters) => Err(Refusal::Abstains),
+            RoundRequest::Prepare { adds_data: true, .. } if self.storage.is_full() => Err(Refusal::DiskFull),
+            RoundRequest::Prepare {
+                round, known, requests, ..
+            } => self.promise(round, *known, requests),
+            RoundRequest::Accept(round, proposal) => self.accept(round, proposal),
+            RoundRequest::Copy(cursor) => self
+                .register_page(from, cursor)
+                .map(|page| (RoundReply::Page(Box::new(page)), self.storage.last_write())),
+        };
+        if let RoundRequest::Prepare { round, .. } | RoundRequest::Accept(round, _) | RoundRequest::Commit(round, _) =
+            ask
+            && voted == Err(Refusal::Damaged)
+        {
+            self.follow_ups.read_repairs.push(round.place.clone());
+            RejoinOp::spawn_if_needed(self, &round.place, round.n);
+        }
+        let seq = voted.as_ref().map_or(WriteSeq(0), |(_, seq)| *seq);
+        let result = voted.map(|(reply, _)| reply);
+        self.reply_when_synced(seq, from, Message::RoundReply { op, result });
+    }
+
+    /// A proposal counts as a repair: it may be chosen already, and readers wait for it. Deletions
+    /// and changes of the registry may use the last of the reserve.
+    fn refuse_round(&self, round: &RoundId, proposal: Option<&Proposal>) -> Result<(), Refusal> {
+        if !self.layout().is_home(self.me(), round.place.partition, round.n) && !self.is_planted(Planted::StandInVotes)
+        {
+            return Err(Refusal::NotHome);
+        }
+        let has_object = round.place.bucket != SYSTEM_BUCKET
+            && proposal.is_some_and(|proposal| proposal.copy.record.visible().is_some());
+        if self.storage.refuses_deletions() || has_object && self.storage.is_exhausted() {
+            return Err(Refusal::DiskFull);
+        }
+        Ok(())
+    }
+
+    fn promise(&mut self, round: &RoundId, known: Option<Digest>, requests: &[RequestId]) -> Voted {
+        self.refuse_round(round, None)?;
+        let place = &round.place;
+        let mut held = self.read_register_copy(place)?;
+        if round.ballot < held.register.promised {
+            return Ok((RoundReply::Outbid(held.register.promised), WriteSeq(0)));
+        }
+        let own = self.read_copy_and_digest(place)?;
+        if own
+            .as_ref()
+            .map_or(Tick(0), |(copy, _)| round_tick(copy.record.context()))
+            < held.register.committed_tick
+        {
+            return Err(Refusal::Damaged);
+        }
+        let record = match own {
+            None => ReadResult::Absent,
+            Some((_, digest)) if known == Some(digest) => ReadResult::Same,
+            Some((copy, _)) => ReadResult::Copy(RecordCopy {
+                bodies: self.read_bodies(place, &copy.record, WantedBodies::All)?,
+                record: copy.record,
+            }),
+        };
+        let receipts = self.read_receipts(place, requests)?;
+
+        (held.register.n, held.register.promised) = (round.n, round.ballot);
+        let mut batch = Batch::default();
+        self.put_register(place, &held.register, &mut batch);
+        let seq = self.write_vote(batch);
+        let seq = if self.is_planted(Planted::PromiseNotSynced) {
+            WriteSeq(0)
+        } else {
+            seq
+        };
+        Ok((
+            RoundReply::Promised(Box::new(PrepareReply {
+                register: held,
+                record,
+                receipts,
+            })),
+            seq,
+        ))
+    }
+
+    fn accept(&mut self, round: &RoundId, proposal: &Proposal) -> Voted {
+        self.refuse_round(round, Some(proposal))?;
+        let mut register = self.read_register(&round.place)?;
+        if round.ballot < register.promised {
+            return Ok((RoundReply::Outbid(register.promised), WriteSeq(0)));
+        }
+        if round.ballot == register.accepted {
+            return Ok((RoundReply::Stored, self.storage.last_write()));
+        }
+        (register.n, register.promised, register.accepted) = (round.n, round.ballot, round.ballot);
+        let mut batch = Batch::default();
+        self.put_register(&round.place, &register, &mut batch);
+        self.put_proposal(&round.place, &register, proposal, &mut batch);
+        Ok((RoundReply::Stored, self.write_vote(batch)))
+    }
+
+    /// What is chosen is right on any disk. So a home stores it even where its answer cannot count.
+    fn commit(&mut self, round: &RoundId, proposal: &Proposal, settings_version: u64) -> Voted {
+        self.refuse_round(round, Some(proposal))?;
+        if self.disk_trust().is_condemned() {
+            return Err(Refusal::Abstains);
+        }
+        let (place, mut batch) = (&round.place, Batch::default());
+        let mut register = self.read_register(place);
+        let newer = register
+            .as_mut()
+            .ok()
+            .filter(|register| round.ballot >= register.committed);
+        let newer = newer.map(|register| {
+            register.n = round.n;
+            register.promised = register.promised.max(round.ballot);
+            register.accepted = register.accepted.max(round.ballot);
+            register.committed = round.ballot;
+            register.committed_tick = round_tick(proposal.copy.record.context());
+            register.receipts.clone_from(&proposal.receipts);
+            &*register
+        });
+        if let Some(register) = newer {
+            self.put_register(place, register, &mut batch);
+            if !register.is_unfinished() {
+                batch.remove(Space::Proposals, place.row_key());
+            }
+        }
+        for receipt in &proposal.receipts {
+            self.put_receipt(place, *receipt, &mut batch);
+        }
+        self.merge_multipart_rows(&proposal.uploads, &mut batch)?;
+        let seq = if proposal.copy.record.context().is_empty() {
+            self.write_changes(batch)
+        } else {
+            self.merge_copy(place, &proposal.copy, batch)?.seq
+        };
+        if let Some(register) = newer {
+            self.note_committed(place, register);
+        }
+
+        register?;
+        self.refuse_if_bucket_closed(place.bucket, settings_version)?;
+        if self.abstains() && !self.is_planted(Planted::VoteWithoutRegisters) {
+            return Err(Refusal::Abstains);
+        }
+        Ok((RoundReply::Stored, seq))
+    }
+}

@@ -1,0 +1,61 @@
+//! Buckets that are deleted or being deleted (rules B4, B5): a home refuses new objects for them,
+//! and counts the orphans that it holds all the same.
+
+use alloc::collections::BTreeMap;
+
+use crate::bucket::BucketState;
+use crate::ids::{BucketId, SYSTEM_BUCKET};
+use crate::message::Refusal;
+use crate::place::bucket_of_row;
+use crate::planted::Planted;
+use crate::registry::Registry;
+use crate::replica::ReplicaStep;
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
+use crate::request::ObjectCount;
+use crate::storage::{ReadError, Space, Storage};
+use crate::wire::rows::decode_counts;
+
+impl ReplicaStep<'_> {
+    /// Refuses a client's write that was judged by this version of the bucket's settings. A higher
+    /// version than this node knows says that the deletion was called off. Version 0 is no client's
+    /// write, but a repair.
+    pub(crate) fn refuse_if_bucket_closed(&self, id: BucketId, settings_version: u64) -> Result<(), Refusal> {
+        if settings_version == 0 || id == SYSTEM_BUCKET || self.is_planted(Planted::ClosedBucketTakesWrites) {
+            return Ok(());
+        }
+        match self
+            .registry()
+            .bucket_by_id(id)
+            .map(|bucket| (bucket.state, bucket.settings.version))
+        {
+            Some((BucketState::Deleting, version)) if version >= settings_version => Err(Refusal::BucketDeleting),
+            Some((BucketState::Deleted, _)) => Err(Refusal::BucketDeleted),
+            None if self.registry().is_past(id) => Err(Refusal::BucketDeleted),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The objects on a disk whose bucket is deleted.
+pub(crate) fn count_orphans(
+    registry: &Registry,
+    storage: &dyn Storage,
+) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
+    let mut orphans: BTreeMap<BucketId, ObjectCount> = BTreeMap::new();
+    scan_skipping_corruption(storage, Space::Counts, &[], &END, &mut |key, row| {
+        if let (Some((_, id)), ScannedRow::Sound(row)) = (bucket_of_row(key), row)
+            && let Ok(count) = decode_counts(row)
+            && count.objects > 0
+            && id != SYSTEM_BUCKET
+        {
+            *orphans.entry(id).or_default() += count;
+        }
+        true
+    })?;
+    orphans.retain(|id, _| {
+        registry
+            .bucket_by_id(*id)
+            .map_or_else(|| registry.is_past(*id), |bucket| bucket.state == BucketState::Deleted)
+    });
+    Ok(orphans)
+}

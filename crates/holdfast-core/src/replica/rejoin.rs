@@ -1,0 +1,347 @@
+//! A home that has lost registers copies them from other homes before it votes again (rule C6).
+//!
+//! The home first waits until no coordinator counts the votes that it has forgotten. Every majority
+//! that contained such a vote is complete by then. The home then copies from so many others that
+//! one of them belongs to each of these majorities.
+//!
+//! After a lost disk this is the last step of filling it (rule S2). A damaged register is replaced
+//! alone, and the home goes on voting for other keys.
+//!
+//! **Weak**: if damage hides even the keys of some registers, this node cannot be a source.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::event::ClusterEvent;
+use crate::ids::{NodeId, SYSTEM_BUCKET, Tick};
+use crate::message::{Message, OpId, Refusal};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::place::{Place, after_prefix};
+use crate::planted::Planted;
+use crate::quorum::majority;
+use crate::register::round_tick;
+use crate::replica::receipts::decode_scanned;
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
+use crate::replica::step::About;
+use crate::replica::{ReplicaLayer, ReplicaStep};
+use crate::round_message::{RegisterCopy, RegisterCursor, RegisterPage, RoundReply, RoundRequest};
+use crate::storage::{Batch, ReadError, Space};
+
+/// Rows that are looked at for one page. With the longest keys and receipts they fit a message.
+const PAGE_ROWS_MAX: usize = 256;
+/// The wait, in lives of a vote. One would do if all clocks ran at the same speed.
+const VOTE_LIVES_TO_WAIT: u64 = 3;
+/// Questions without an answer after which a member is passed over.
+const RESENDS_MAX: u32 = 20;
+
+/// Copies registers and receipts from one member after the other.
+pub(crate) struct RejoinOp {
+    id: OpId,
+    /// The first one is being asked.
+    sources: VecDeque<NodeId>,
+    cursor: RegisterCursor,
+    resends: u32,
+    wake_us: u64,
+    /// `None`: the whole disk was lost.
+    damaged: Option<DamagedRegister>,
+}
+
+/// A register that is written only when enough homes have been heard.
+struct DamagedRegister {
+    place: Place,
+    /// The first id of the operation, under which it may replace the register.
+    permit: OpId,
+    sources_missing: usize,
+    merged: RegisterCopy,
+}
+
+impl RejoinOp {
+    /// Copies all that a member holds for this node. Filling has done the waiting.
+    pub(super) fn spawn_for_disk(step: &mut ReplicaStep<'_>, source: NodeId) {
+        let op = Self {
+            id: step.new_op(),
+            sources: [source].into(),
+            cursor: RegisterCursor::default(),
+            resends: 0,
+            wake_us: 0,
+            damaged: None,
+        };
+        step.spawned.push(Box::new(op));
+    }
+
+    /// Replaces the register of a key if it is damaged.
+    pub(super) fn spawn_if_needed(step: &mut ReplicaStep<'_>, place: &Place, n: u8) {
+        if step.replica.registers.rejoining.contains_key(place) || !step.is_register_damaged(place) {
+            return;
+        }
+        let id = step.new_op();
+        step.replica.registers.rejoining.insert(place.clone(), id);
+        step.tell(ClusterEvent::RegisterDamaged { of: place.object_key() });
+        let homes = step.layout().homes(place.partition, n);
+        let sources_missing = (homes.len() - majority(homes.len()) + 1).min(homes.len() - 1);
+        let lives = if step.is_planted(Planted::RejoinWithoutWait) {
+            0
+        } else {
+            VOTE_LIVES_TO_WAIT
+        };
+        let mut merged = RegisterCopy::default();
+        merged.register.n = n;
+        let op = Self {
+            id,
+            sources: homes.filter(|home| *home != step.me()).collect(),
+            cursor: RegisterCursor {
+                only: Some(place.clone()),
+                ..RegisterCursor::default()
+            },
+            resends: 0,
+            wake_us: step.now.after_ms(lives * step.config.vote_life_ms()),
+            damaged: Some(DamagedRegister {
+                place: place.clone(),
+                permit: id,
+                sources_missing,
+                merged,
+            }),
+        };
+        step.spawned.push(Box::new(op));
+    }
+
+    fn ask(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        let Some(source) = self.sources.front().copied() else {
+            return self.finish(step);
+        };
+        if !step.is_up(source) || self.resends > RESENDS_MAX {
+            return self.next_source(step, false);
+        }
+        self.resends += 1;
+        step.ask_home(
+            source,
+            self.id,
+            &RoundRequest::Copy(self.cursor.clone()),
+            About::default(),
+        );
+        self.wake_us = step.now.after_ms(RESEND_MS);
+        Progress::Until(self.wake_us)
+    }
+
+    fn ask_from(&mut self, step: &mut ReplicaStep<'_>, cursor: RegisterCursor) -> Progress {
+        (self.id, self.cursor, self.resends) = (step.new_op(), cursor, 0);
+        self.ask(step)
+    }
+
+    fn next_source(&mut self, step: &mut ReplicaStep<'_>, is_copied: bool) -> Progress {
+        match (self.sources.pop_front(), &mut self.damaged) {
+            (_, Some(damaged)) => damaged.sources_missing = damaged.sources_missing.saturating_sub(is_copied.into()),
+            (Some(source), None) => step.registers_copied(source, is_copied),
+            (None, None) => {}
+        }
+        let only = self.cursor.only.take();
+        self.ask_from(
+            step,
+            RegisterCursor {
+                only,
+                ..RegisterCursor::default()
+            },
+        )
+    }
+
+    fn take_page(&mut self, step: &mut ReplicaStep<'_>, page: RegisterPage) -> Progress {
+        if step.storage.is_exhausted() || self.damaged.is_none() && !step.disk_trust().is_filling() {
+            return self.next_source(step, false);
+        }
+        let mut batch = Batch::default();
+        for (place, theirs) in page.registers {
+            match (&mut self.damaged, theirs) {
+                (Some(damaged), Some(theirs)) => damaged.merged.merge(theirs),
+                (Some(_), None) => return self.next_source(step, false),
+                (None, theirs) => step.merge_register(&place, theirs, &mut batch),
+            }
+        }
+        for (place, receipt) in page.receipts {
+            step.put_receipt(&place, receipt, &mut batch);
+        }
+        step.write_changes(batch);
+        match page.next {
+            Some(cursor) => self.ask_from(step, cursor),
+            None => self.next_source(step, true),
+        }
+    }
+
+    /// If too few homes were heard, the next round of the key begins another attempt.
+    fn finish(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        let is_permitted =
+            |damaged: &DamagedRegister| step.replica.registers.rejoining.get(&damaged.place) == Some(&damaged.permit);
+        let Some(DamagedRegister {
+            place,
+            sources_missing,
+            mut merged,
+            ..
+        }) = self.damaged.take().filter(is_permitted)
+        else {
+            return Progress::Done;
+        };
+        step.replica.registers.rejoining.remove(&place);
+        if step.config.gives_up_lost_data {
+            merged.register.committed_tick = Tick(0);
+        }
+        if (sources_missing == 0 || step.config.gives_up_lost_data) && step.is_register_damaged(&place) {
+            let mut batch = Batch::default();
+            step.adopt_register(&place, &merged, &mut batch);
+            step.write_vote(batch);
+        }
+        Progress::Done
+    }
+}
+
+impl Operation<ReplicaLayer> for RejoinOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.timer(step)
+    }
+
+    fn reply(&mut self, step: &mut ReplicaStep<'_>, _: NodeId, message: Message) -> Progress {
+        match message {
+            Message::RoundReply {
+                result: Ok(RoundReply::Page(page)),
+                ..
+            } => self.take_page(step, *page),
+            Message::RoundReply {
+                result: Err(Refusal::Overloaded),
+                ..
+            } => Progress::Until(self.wake_us),
+            _ => self.next_source(step, false),
+        }
+    }
+
+    fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        if step.now.mono_us < self.wake_us {
+            return Progress::Until(self.wake_us);
+        }
+        self.ask(step)
+    }
+
+    fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {
+        self.timer(step)
+    }
+}
+
+impl ReplicaStep<'_> {
+    fn own_round_tick(&self, place: &Place) -> Result<Tick, ReadError> {
+        Ok(self
+            .read_copy(place)?
+            .map_or(Tick(0), |copy| round_tick(copy.record.context())))
+    }
+
+    /// Whether a register cannot be read, or tells of a commit that the record has lost.
+    pub(super) fn is_register_damaged(&self, place: &Place) -> bool {
+        match self.read_register_copy(place) {
+            Ok(held) => self
+                .own_round_tick(place)
+                .is_ok_and(|tick| tick < held.register.committed_tick),
+            Err(error) => error == ReadError::Corrupt,
+        }
+    }
+
+    /// A register that the source cannot read becomes a damaged one here. So it holds up its own
+    /// key, and not the whole disk.
+    fn merge_register(&mut self, place: &Place, theirs: Option<RegisterCopy>, batch: &mut Batch) {
+        if let (Ok(mut own), Some(theirs)) = (self.read_register_copy(place), theirs) {
+            own.merge(theirs);
+            return self.adopt_register(place, &own, batch);
+        }
+        batch.put(Space::Registers, place.row_key(), Bytes::new());
+        self.put_lost_proposal(place, batch);
+    }
+
+    fn adopt_register(&mut self, place: &Place, copy: &RegisterCopy, batch: &mut Batch) {
+        self.put_register(place, &copy.register, batch);
+        // The register will tell rounds that these are stored here, and its source may have failed
+        // before it came to its receipts.
+        for receipt in &copy.register.receipts {
+            self.put_receipt(place, *receipt, batch);
+        }
+        if let Some(proposal) = &copy.unfinished {
+            self.put_proposal(place, &copy.register, proposal, batch);
+        } else if self
+            .own_round_tick(place)
+            .is_ok_and(|tick| tick >= copy.register.committed_tick)
+        {
+            batch.remove(Space::Proposals, place.row_key());
+            self.note_committed(place, &copy.register);
+        } else {
+            self.put_lost_proposal(place, batch);
+        }
+    }
+
+    /// The next registers or receipts of keys of which a member is a home.
+    pub(super) fn register_page(&self, member: NodeId, cursor: &RegisterCursor) -> Result<RegisterPage, Refusal> {
+        let first = cursor.only.as_ref().map(Place::row_key);
+        let to = first.clone().map_or_else(|| END.to_vec(), after_prefix);
+        let from = cursor.from.clone().clamp(first.unwrap_or_default(), to.clone());
+        let space = if cursor.is_at_receipts {
+            Space::Receipts
+        } else {
+            Space::Registers
+        };
+        let receipts = RegisterCursor {
+            only: cursor.only.clone(),
+            is_at_receipts: true,
+            ..RegisterCursor::default()
+        };
+        let mut page = RegisterPage {
+            next: (!cursor.is_at_receipts).then_some(receipts),
+            ..RegisterPage::default()
+        };
+        let (mut rows, mut is_hidden) = (0, false);
+        scan_skipping_corruption(self.storage, space, &from, &to, &mut |key, row| {
+            is_hidden = row == ScannedRow::Hidden && !cursor.is_at_receipts;
+            if is_hidden || rows >= PAGE_ROWS_MAX {
+                page.next = Some(RegisterCursor {
+                    from: key.to_vec(),
+                    ..cursor.clone()
+                });
+                return false;
+            }
+            rows += 1;
+            let Some((place, _)) = Place::parse(key) else {
+                return true;
+            };
+            if !self
+                .layout()
+                .is_home(member, place.partition, self.n_of_register(&place).unwrap_or(u8::MAX))
+            {
+                return true;
+            }
+            if cursor.is_at_receipts {
+                page.receipts
+                    .extend(decode_scanned(&row).map(|row| (place, row.receipt)));
+                return true;
+            }
+            let copy = self.read_register_copy(&place).ok();
+            if copy.as_ref().is_some_and(|copy| copy.unfinished.is_some()) {
+                // A proposal can be as large as the rest of the page.
+                rows = PAGE_ROWS_MAX;
+            }
+            page.registers.push((place, copy));
+            true
+        })?;
+        if is_hidden { Err(Refusal::Damaged) } else { Ok(page) }
+    }
+
+    /// How many homes a key has, by its register or its bucket. A guess would make a false majority,
+    /// which is harmless only in a past bucket: that takes no new objects.
+    pub(crate) fn n_of_register(&self, place: &Place) -> Option<u8> {
+        let noted = self
+            .read_register(place)
+            .ok()
+            .map(|register| register.n)
+            .filter(|n| *n > 0);
+        let (registry, id) = (self.registry(), place.bucket);
+        let is_known = || id == SYSTEM_BUCKET || registry.bucket_by_id(id).is_some() || registry.is_past(id);
+        noted.or_else(|| is_known().then(|| self.n_of(id)))
+    }
+}

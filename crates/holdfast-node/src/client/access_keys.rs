@@ -1,0 +1,231 @@
+//! Access keys as front ends need them (rules B3, B4).
+//!
+//! A request names an access key before anything is known about the client, so an unknown id must be
+//! cheap. Ids of a form that no cluster makes are refused without a read. The others wait for their
+//! turn ([`super::key_lookups`]).
+
+use std::time::{Duration, Instant};
+
+use holdfast_core::bucket::{AccessKey, KeyState};
+use holdfast_core::registry::{RegistryEntry, access_key_row_key};
+use holdfast_core::request::{ReadFault, WriteError};
+use tokio::time::{sleep, timeout};
+
+use super::key_leases::{KEY_LEASE, Lease};
+use super::key_lookups::KeyRead;
+use super::registry::unix_ms;
+use super::{CachedKey, ClusterClient};
+
+/// How long a request waits for a majority to confirm its key. A gateway tries a second node sooner.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
+
+/// Whether an access key may have this id. Operators choose some ids, and a signature separates
+/// the id from other fields with slashes.
+#[must_use]
+pub fn is_valid_key_id(id: &str) -> bool {
+    (3..=128).contains(&id.len())
+        && id
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
+impl ClusterClient {
+    /// The access key with this id, even if it is disabled.
+    pub async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ReadFault> {
+        if id == self.inner.root.id {
+            return Ok(Some(self.root_key()));
+        }
+        let lookups = &self.inner.key_lookups;
+        let read = || self.clone().read_key(id.to_owned());
+        match self.inner.handler.cached_key(id) {
+            CachedKey::Known(key) => match self.inner.key_leases.of(id, Instant::now()) {
+                Lease::Fresh => Ok(Some(key)),
+                Lease::Ending => {
+                    lookups.refresh(id, self.clone().confirm_key(key.clone()));
+                    Ok(Some(key))
+                }
+                Lease::Ended => lookups.known(id, self.clone().confirm_key(key)).await,
+            },
+            CachedKey::Expired => lookups.known(id, read()).await,
+            CachedKey::Unknown if self.inner.handler.is_worth_reading(id) => lookups.unknown(id, read()).await,
+            CachedKey::Unknown => Ok(None),
+        }
+    }
+
+    /// An access key as a majority knows it. Owns its client, because the request that started the
+    /// read may go away while others wait for it.
+    async fn read_key(self, id: String) -> KeyRead {
+        let (row, _) = self.read_entry(access_key_row_key(&id)).await?;
+        Ok(key_in(row.entry()).filter(|key| key.state != KeyState::Deleted))
+    }
+
+    /// Reads a known key again, and renews its lease if it has not changed.
+    async fn confirm_key(self, known: AccessKey) -> KeyRead {
+        let asked_at = Instant::now();
+        match timeout(CONFIRMATION_WAIT, self.clone().read_key(known.id.clone())).await {
+            Ok(Ok(current)) if current.as_ref() != Some(&known) => {
+                self.inner.key_leases.end_in(known.id, Duration::ZERO);
+                return Ok(current);
+            }
+            Ok(Ok(_)) => self.inner.key_leases.grant(known.id.clone(), asked_at),
+            // No lease: the next request asks again, and may find the connections restored.
+            Ok(Err(_)) => {}
+            // This process was frozen, which says nothing about the others.
+            Err(_) if asked_at.elapsed() > CONFIRMATION_WAIT + KEY_LEASE / 4 => {}
+            // Requests shall not wait for members that hang, also not during the next attempt.
+            Err(_) => self
+                .inner
+                .key_leases
+                .end_in(known.id.clone(), CONFIRMATION_WAIT + KEY_LEASE),
+        }
+        Ok(match self.inner.handler.cached_key(&known.id) {
+            CachedKey::Known(key) => Some(key),
+            CachedKey::Expired => Some(known),
+            CachedKey::Unknown => None,
+        })
+    }
+
+    /// All access keys that are not deleted, the root key first.
+    pub async fn access_keys(&self) -> Result<Vec<AccessKey>, ReadFault> {
+        let entries = self.read_entries("k/").await?;
+        let keys = entries.into_iter().filter_map(|entry| match entry {
+            RegistryEntry::Key(key) if key.state != KeyState::Deleted => Some(key),
+            _ => None,
+        });
+        Ok(std::iter::once(self.root_key()).chain(keys).collect())
+    }
+
+    /// The root key. It is part of the cluster file and cannot be disabled.
+    fn root_key(&self) -> AccessKey {
+        let root = &self.inner.root;
+        AccessKey {
+            id: root.id.clone(),
+            secret: root.secret.clone(),
+            name: "root".into(),
+            created_ms: 0,
+            state: KeyState::Enabled,
+        }
+    }
+
+    /// Changes an access key. `change` gets the key as it is stored, deleted or not, and returns
+    /// `None` to leave it; it is called again if another change comes first. Returns the key as the
+    /// cluster has it afterwards. A key that is not enabled is refused everywhere by then.
+    pub async fn change_access_key(
+        &self,
+        id: &str,
+        change: impl Fn(Option<AccessKey>) -> Option<AccessKey> + Sync,
+    ) -> Result<Option<AccessKey>, WriteError> {
+        let changed = self
+            .change_entry(access_key_row_key(id), |entry| {
+                change(key_in(entry)).map(RegistryEntry::Key)
+            })
+            .await?;
+        let key = key_in(changed.entry.as_ref());
+        // Also if another request has made the change: that may have been a moment ago.
+        if key.as_ref().is_some_and(|key| key.state != KeyState::Enabled) {
+            sleep(KEY_LEASE).await;
+        }
+        Ok(key)
+    }
+
+    /// Writes an access key unless the cluster has ever had its id, so that a disabled or deleted key
+    /// stays so. Returns the key as the cluster has it.
+    pub async fn create_access_key_once(&self, key: AccessKey) -> Result<AccessKey, WriteError> {
+        let key = AccessKey {
+            created_ms: unix_ms(),
+            ..key
+        };
+        let stored = self
+            .change_access_key(&key.id, |stored| stored.is_none().then(|| key.clone()))
+            .await?;
+        Ok(stored.unwrap_or(key))
+    }
+}
+
+fn key_in(entry: Option<&RegistryEntry>) -> Option<AccessKey> {
+    match entry {
+        Some(RegistryEntry::Key(key)) => Some(key.clone()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use async_trait::async_trait;
+    use holdfast_core::bucket::key_id;
+    use holdfast_core::ids::RequestId;
+    use holdfast_core::registry::Registry;
+    use holdfast_core::request::{Answer, Request};
+
+    use super::*;
+    use crate::client::{ClusterClientConfig, ClusterSize, RequestHandler};
+    use crate::runtime::RootKey;
+
+    /// A gateway that learnt a key a second ago, before a cluster that does not answer.
+    struct Gateway {
+        key: AccessKey,
+        asked: AtomicUsize,
+    }
+
+    #[async_trait]
+    impl RequestHandler for Gateway {
+        async fn handle(&self, _: RequestId, _: u32, _: Request) -> Option<Answer> {
+            self.asked.fetch_add(1, Ordering::Relaxed);
+            std::future::pending().await
+        }
+
+        fn registry(&self) -> Arc<Registry> {
+            Arc::default()
+        }
+
+        fn cached_key(&self, _: &str) -> CachedKey {
+            CachedKey::Known(self.key.clone())
+        }
+
+        async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
+            Ok(ClusterSize {
+                members: 1,
+                partitions: 1,
+            })
+        }
+    }
+
+    /// A key that is in use is read again without a client having to wait.
+    #[tokio::test]
+    async fn a_stale_key_is_used_while_it_is_read_again() {
+        let key = AccessKey {
+            id: key_id(1),
+            secret: "secret".into(),
+            name: "in use".into(),
+            created_ms: 1,
+            state: KeyState::Enabled,
+        };
+        let gateway = Arc::new(Gateway {
+            key: key.clone(),
+            asked: AtomicUsize::new(0),
+        });
+        let root = RootKey {
+            id: "ROOT".into(),
+            secret: "secret".into(),
+        };
+        let config = ClusterClientConfig {
+            root,
+            context_key: [0; 32],
+            body_bytes_max: 0,
+            commit_within_ms: 0,
+        };
+        let client = ClusterClient::new(gateway.clone(), config);
+        for _ in 0..100 {
+            client
+                .inner
+                .key_leases
+                .grant(key.id.clone(), Instant::now() - KEY_LEASE / 2);
+            assert_eq!(client.access_key(&key.id).await, Ok(Some(key.clone())));
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(gateway.asked.load(Ordering::Relaxed), 1, "it is read, and once");
+    }
+}

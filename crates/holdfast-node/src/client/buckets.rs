@@ -1,0 +1,188 @@
+//! Buckets as front ends need them (rules B1, B5). They are read from memory, or from a majority if
+//! they are unknown there.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::ids::{NodeId, RequestId};
+use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
+use holdfast_core::registry_change::{BucketDeletion, DeleteBucketFault};
+use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
+
+use super::registry::{ChangedEntry, unix_ms, unread};
+use super::requests::WRITE_DEADLINE_MS;
+use super::{ClusterClient, ClusterSize};
+use crate::random::random_u128;
+
+/// A deletion that has stood still for this long is continued by the next request for its bucket.
+const DELETION_STALLED_MS: u64 = 60_000;
+
+/// Settings of a new bucket. `None`: the default.
+#[derive(Clone, Debug, Default)]
+pub struct CreateBucket {
+    /// Access key id of the owner.
+    pub owner: String,
+    /// Replicas.
+    pub n: Option<u8>,
+    /// Replicas that a read asks.
+    pub r: Option<u8>,
+    /// Synced replicas that a write needs.
+    pub w: Option<u8>,
+    /// What happens to concurrent versions.
+    pub conflict: Conflict,
+    /// Whether stand-ins may replace homes that are down. On by default.
+    pub sloppy: Option<bool>,
+    /// Whether every operation is linearizable (rule C5).
+    pub strict: bool,
+}
+
+/// The outcome of creating a bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CreateBucketOutcome {
+    /// The bucket.
+    pub bucket: Arc<Bucket>,
+    /// False: it existed before.
+    pub created: bool,
+    /// The node that coordinated the write, or the read that found the bucket.
+    pub coordinator: NodeId,
+}
+
+impl ClusterClient {
+    /// The bucket of this name, from memory or from a majority.
+    pub async fn bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
+        if let Some(bucket) = self
+            .registry()
+            .bucket(name)
+            .filter(|bucket| bucket.state == BucketState::Live)
+        {
+            return Ok(Some(bucket.clone()));
+        }
+        // In a box, because the future of every request would otherwise have room for a deletion.
+        Box::pin(self.read_bucket(name)).await
+    }
+
+    async fn read_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
+        let (mut row, _) = self.read_entry(bucket_row_key(name)).await?;
+        if let Some(bucket) = existing(row.entry())
+            && bucket.state == BucketState::Deleting
+            && row.modified_ms + DELETION_STALLED_MS < unix_ms()
+        {
+            // The row tells how the deletion has ended.
+            let _ = self.delete_bucket(&bucket).await;
+            (row, _) = self.read_entry(bucket_row_key(name)).await?;
+        }
+        Ok(existing(row.entry()))
+    }
+
+    /// All buckets by name, as a majority knows them.
+    pub async fn buckets(&self) -> Result<Vec<Arc<Bucket>>, ReadFault> {
+        Ok(self
+            .read_entries("b/")
+            .await?
+            .iter()
+            .filter_map(|entry| existing(Some(entry)))
+            .collect())
+    }
+
+    /// Creates a bucket of the root key unless the cluster has ever had one of this name.
+    pub async fn create_bucket_once(&self, name: &str) -> Result<(), WriteError> {
+        let size = self.cluster_size().await.map_err(unread)?;
+        let new = CreateBucket {
+            owner: self.inner.root.id.clone(),
+            ..CreateBucket::default()
+        };
+        self.change_entry(bucket_row_key(name), |entry| {
+            entry.is_none().then(|| new.entry(name, 0, &size))
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Creates a bucket, or returns the existing one. Of several that race, one creates it.
+    pub async fn create_bucket(&self, name: &str, new: CreateBucket) -> Result<CreateBucketOutcome, WriteError> {
+        let size = self.cluster_size().await.map_err(unread)?;
+        // Ends a deletion that has stalled, which would take the bucket away from this client later.
+        self.bucket(name).await.map_err(unread)?;
+        let change = |entry: Option<&RegistryEntry>| match entry {
+            Some(RegistryEntry::Bucket(old)) => {
+                (old.state == BucketState::Deleted).then(|| new.entry(name, old.deletions, &size))
+            }
+            _ => Some(new.entry(name, 0, &size)),
+        };
+        let ChangedEntry {
+            entry,
+            is_written,
+            coordinator,
+        } = self.change_entry(bucket_row_key(name), change).await?;
+        let bucket = existing(entry.as_ref()).filter(|bucket| bucket.state == BucketState::Live);
+        let bucket = bucket.ok_or(WriteError {
+            state: StateChange::Unchanged,
+            fault: WriteFault::BucketDeleting,
+        })?;
+        Ok(CreateBucketOutcome {
+            bucket,
+            created: is_written,
+            coordinator,
+        })
+    }
+
+    /// Deletes a bucket that holds no object and no open upload. Returns the node that coordinated
+    /// the write.
+    pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
+        let system = self.system().await.map_err(DeleteBucketFault::Read)?;
+        let (client, mut deletion) = (self.clone(), BucketDeletion::new(system, bucket.clone()));
+        // In a task of its own, so that a client that hangs up does not leave the bucket closed.
+        let task = tokio::spawn(async move {
+            loop {
+                let answer = client
+                    .handle(RequestId(random_u128()), WRITE_DEADLINE_MS, deletion.request())
+                    .await;
+                let answer = answer.ok_or(DeleteBucketFault::Read(ReadFault::Overloaded))?;
+                if let Some(result) = deletion.answered(answer) {
+                    client
+                        .inner
+                        .handler
+                        .note_entry(&RegistryEntry::Bucket(deletion.bucket().clone()), Instant::now());
+                    return result;
+                }
+            }
+        });
+        task.await.unwrap_or(Err(DeleteBucketFault::Write(WriteError {
+            state: StateChange::Unknown,
+            fault: WriteFault::Overloaded,
+        })))
+    }
+}
+
+impl CreateBucket {
+    fn entry(&self, name: &str, deletions: u32, size: &ClusterSize) -> RegistryEntry {
+        let n = self.n.unwrap_or(N_DEFAULT);
+        let majority = n / 2 + 1;
+        RegistryEntry::Bucket(Bucket {
+            name: name.to_owned(),
+            settings: BucketSettings {
+                id: bucket_id(name, deletions),
+                version: 1,
+                shards: default_shards(size.members, size.partitions),
+                n,
+                r: self.r.unwrap_or(majority),
+                w: self.w.unwrap_or(majority),
+                sloppy: self.sloppy.unwrap_or(true) && !self.strict,
+                strict: self.strict,
+            },
+            owner: self.owner.clone(),
+            created_ms: unix_ms(),
+            conflict: self.conflict,
+            state: BucketState::Live,
+            deletions,
+        })
+    }
+}
+
+fn existing(entry: Option<&RegistryEntry>) -> Option<Arc<Bucket>> {
+    match entry {
+        Some(RegistryEntry::Bucket(bucket)) if bucket.state != BucketState::Deleted => Some(Arc::new(bucket.clone())),
+        _ => None,
+    }
+}

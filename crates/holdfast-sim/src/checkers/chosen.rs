@@ -1,0 +1,44 @@
+//! *A request is applied at most once, and never if it was refused* (rules C2, C8), by what rounds
+//! leave on all disks. This also holds for keys that plain writers share, which are not linearizable.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::ids::{RequestId, Tick};
+use holdfast_core::register::ROUND_ACTOR;
+use holdfast_core::wire::record::decode_row;
+
+use crate::world::RowChange;
+
+/// The versions that rounds have made.
+#[derive(Default, Debug)]
+pub struct ChosenVersions {
+    /// `None`: the client was told that the request changed nothing.
+    by_request: BTreeMap<RequestId, Option<Tick>>,
+    by_dot: BTreeMap<(Vec<u8>, Tick), RequestId>,
+}
+
+impl ChosenVersions {
+    pub fn check_row(&mut self, change: &RowChange) -> Option<String> {
+        let (_, record) = decode_row(change.after.as_ref()?).ok()?;
+        record
+            .versions()
+            .iter()
+            .filter(|version| version.dot.actor == ROUND_ACTOR)
+            .find_map(|version| {
+                let first = *self
+                    .by_dot
+                    .entry((change.key.clone(), version.dot.tick))
+                    .or_insert(version.request);
+                if first != version.request {
+                    return Some(format!("{first} and {} have the same dot", version.request));
+                }
+                self.check_outcome(version.request, Some(version.dot.tick))
+            })
+    }
+
+    /// Notes what a disk or an answer says of a request.
+    pub fn check_outcome(&mut self, request: RequestId, tick: Option<Tick>) -> Option<String> {
+        let first = *self.by_request.entry(request).or_insert(tick);
+        (first != tick).then(|| format!("{request} has two outcomes: {first:?} and {tick:?}"))
+    }
+}

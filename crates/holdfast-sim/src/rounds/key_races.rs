@@ -1,0 +1,242 @@
+//! Races for a few keys, and the history of each as its clients saw it.
+
+use bytes::Bytes;
+use holdfast_core::bucket::BucketSettings;
+use holdfast_core::condition::WriteCondition;
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::ObjectKey;
+use holdfast_core::record::Record;
+use holdfast_core::registry::bucket_id;
+use holdfast_core::request::{
+    Answer, Get, List, PageEntry, Put, PutValue, Request, WantedBodies, WriteError, WriteFault,
+};
+
+use crate::checkers::Promise;
+use crate::checkers::linearizable::{self, CallResult, Expectation, KeyCall, KeyValue};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::rng::Rng;
+use crate::rounds::clients::Purpose;
+
+/// The key that plain and conditional writers share. Its history need not be linearizable.
+const MIXED: &str = "mixed";
+
+pub(super) enum KeyTask {
+    Write(usize, Expectation, KeyValue),
+    Get(usize),
+    List,
+}
+
+struct RacedKey {
+    settings: BucketSettings,
+    name: &'static str,
+    /// What some client has seen last. The next conditions name it.
+    seen: KeyValue,
+    history: Vec<KeyCall>,
+}
+
+pub(super) struct KeyRaces {
+    strict: BucketSettings,
+    available: BucketSettings,
+    keys: Vec<RacedKey>,
+    /// How often each key is drawn. Most seeds have one hot key.
+    weights: [u64; 4],
+    last_value: u64,
+}
+
+/// A write whose ETag and body are the number of its value.
+pub(super) fn write(settings: BucketSettings, name: &str, expected: Expectation, value: KeyValue) -> Request {
+    Request::Put(Put {
+        settings,
+        key: ObjectKey {
+            bucket: settings.id,
+            key: name.to_owned(),
+        },
+        context: None,
+        value: value.map_or(PutValue::Deletion, |value| PutValue::Object {
+            etag: value.to_string(),
+            headers: Vec::new(),
+            body: StoredBody::Inline(Bytes::from(value.to_string())),
+        }),
+        w: None,
+        wait_all: false,
+        condition: match expected {
+            Expectation::Anything => None,
+            Expectation::Absent => Some(Box::new(WriteCondition::absent())),
+            Expectation::Value(value) => Some(Box::new(WriteCondition::matching(value.to_string()))),
+        },
+    })
+}
+
+fn value_of(record: &Record) -> KeyValue {
+    record
+        .visible()
+        .map(|version| version.content.etag.parse().unwrap_or(u64::MAX))
+}
+
+impl KeyRaces {
+    pub(super) fn new(rng: &mut Rng) -> Self {
+        let n = *rng.pick(&[3, 3, 3, 4, 5]);
+        let settings = |name, strict: bool| BucketSettings {
+            id: bucket_id(name, 0),
+            version: 1,
+            shards: 2,
+            n,
+            r: n / 2 + 1,
+            w: n / 2 + 1,
+            sloppy: !strict,
+            strict,
+        };
+        let (strict, available) = (settings("strict", true), settings("available", false));
+        let keys = [(strict, "a"), (strict, "b"), (available, "lock"), (available, MIXED)];
+        Self {
+            strict,
+            available,
+            keys: keys
+                .map(|(settings, name)| RacedKey {
+                    settings,
+                    name,
+                    seen: None,
+                    history: Vec::new(),
+                })
+                .into(),
+            weights: [(); 4].map(|()| rng.spread(1, 30)),
+            last_value: 0,
+        }
+    }
+
+    pub(super) const fn buckets(&self) -> [(&'static str, BucketSettings); 2] {
+        [("strict", self.strict), ("available", self.available)]
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = (BucketSettings, &str)> {
+        self.keys.iter().map(|key| (key.settings, key.name))
+    }
+
+    pub(super) fn draw(&mut self, rng: &mut Rng) -> (Request, Purpose) {
+        let at = rng.weighted(&self.weights);
+        let key = &self.keys[at];
+        let expected = match rng.weighted(&[30, 8, 10, 10, 42]) {
+            0 => return self.get(at),
+            1 if key.settings.strict => return self.list(),
+            2 if key.settings.strict || key.name == MIXED => Expectation::Anything,
+            3 => Expectation::Absent,
+            _ => key.seen.map_or(Expectation::Absent, Expectation::Value),
+        };
+        self.write(at, expected, expected != Expectation::Absent && rng.per_mille(250))
+    }
+
+    /// After the faults, every key must be read and written again.
+    pub(super) fn probes(&mut self) -> Vec<(Request, Purpose)> {
+        (0..self.keys.len())
+            .flat_map(|at| [self.write(at, Expectation::Absent, false), self.get(at), self.list()])
+            .collect()
+    }
+
+    fn write(&mut self, at: usize, expected: Expectation, deletes: bool) -> (Request, Purpose) {
+        self.last_value += 1;
+        let (key, value) = (&self.keys[at], (!deletes).then_some(self.last_value));
+        (
+            write(key.settings, key.name, expected, value),
+            Purpose::Key(KeyTask::Write(at, expected, value)),
+        )
+    }
+
+    fn get(&self, at: usize) -> (Request, Purpose) {
+        let RacedKey { settings, name, .. } = self.keys[at];
+        let key = ObjectKey {
+            bucket: settings.id,
+            key: name.to_owned(),
+        };
+        // A strict bucket must not let a client get away with one copy.
+        let r = settings.strict.then_some(1);
+        (
+            Request::Get(Get {
+                settings,
+                key,
+                r,
+                bodies: WantedBodies::Newest,
+            }),
+            Purpose::Key(KeyTask::Get(at)),
+        )
+    }
+
+    const fn list(&self) -> (Request, Purpose) {
+        let list = List {
+            settings: self.strict,
+            prefix: String::new(),
+            delimiter: String::new(),
+            after: String::new(),
+            count_max: 10,
+        };
+        (Request::List(list), Purpose::Key(KeyTask::List))
+    }
+
+    pub(super) fn answered(
+        &mut self,
+        task: &KeyTask,
+        answer: &Answer,
+        (begun_us, ended_us): (u64, u64),
+        monitor: &mut Monitor,
+    ) {
+        let note = |key: &mut RacedKey, result| {
+            if let CallResult::Wrote(_, value, _) | CallResult::Read(value) | CallResult::ReadPlainly(value) = result {
+                key.seen = value;
+            }
+            key.history.push(KeyCall {
+                begun_us,
+                ended_us,
+                result,
+            });
+        };
+        match (task, answer) {
+            (&KeyTask::Write(at, expected, value), Answer::Put(outcome)) => {
+                note(&mut self.keys[at], CallResult::Wrote(expected, value, outcome.dot.tick))
+            }
+            (
+                &KeyTask::Write(at, expected, _),
+                Answer::WriteFailed(WriteError {
+                    fault: WriteFault::Unmet(why),
+                    ..
+                }),
+            ) => note(&mut self.keys[at], CallResult::Refused(expected, *why)),
+            (&KeyTask::Get(at), Answer::Got(got)) => {
+                let key = &mut self.keys[at];
+                let has_body = got
+                    .record
+                    .visible()
+                    .is_none_or(|version| got.bodies.contains(&(version.dot, version.content.etag.clone().into())));
+                monitor.report(
+                    ended_us,
+                    Promise::BytesMatch,
+                    (!has_body).then(|| format!("a wrong body in {got:?}")),
+                );
+                if key.settings.strict {
+                    monitor.coverage.note(Situation::StrictReads);
+                    note(key, CallResult::Read(value_of(&got.record)));
+                } else if got.stand_ins.is_empty() {
+                    note(key, CallResult::ReadPlainly(value_of(&got.record)));
+                }
+            }
+            (KeyTask::List, Answer::Page(page)) => {
+                for raced in self.keys.iter_mut().filter(|key| key.settings.strict) {
+                    let listed = page.entries.iter().find_map(|entry| match entry {
+                        PageEntry::Object { key, record } if key == raced.name => value_of(&record.decode()),
+                        _ => None,
+                    });
+                    note(raced, CallResult::Read(listed));
+                }
+            }
+            _ => monitor.violated(
+                ended_us,
+                Promise::HonestAnswers,
+                format!("an answer of the wrong kind: {answer:?}"),
+            ),
+        }
+    }
+
+    pub(super) fn check(&self) -> Option<String> {
+        let mut keys = self.keys.iter().filter(|key| key.name != MIXED);
+        keys.find_map(|key| linearizable::check(&key.history).map(|found| format!("{:?}: {found}", key.name)))
+    }
+}
