@@ -11,7 +11,7 @@ use crate::process::{self, command};
 use crate::step::{Outcome, StepFailure};
 use std::process::Command;
 
-/// Enough to catch every planted fault from a fixed start, and a few seconds of work.
+/// Seeds of each kind of run. The simulator demands of so many that they meet every situation.
 const SMOKE_SEEDS: u64 = 1_000;
 
 pub fn run(arguments: &[String]) -> Outcome {
@@ -22,13 +22,18 @@ pub fn smoke() -> Outcome {
     seeds(SMOKE_SEEDS, 0)
 }
 
-/// Runs so many seeds, from one on.
+/// Runs so many seeds, from one on: with plain clients, and with clients that race.
 pub fn seeds(count: u64, from: u64) -> Outcome {
     let (count_text, from) = (count.to_string(), from.to_string());
-    let mut simulator = simulator()?;
-    simulator.args(["--seeds", &count_text, "--from", &from]);
-    let last = process::run_for_last_line(&mut process::in_spare_time(&simulator))?;
-    judge(&last, count)
+    for kind in [None, Some("--rounds")] {
+        let mut simulator = simulator()?;
+        simulator.args(kind).args(["--seeds", &count_text, "--from", &from]);
+        judge(
+            &process::run_for_last_line(&mut process::in_spare_time(&simulator))?,
+            count,
+        )?;
+    }
+    Ok(())
 }
 
 pub fn planted() -> Outcome {
@@ -62,7 +67,7 @@ fn judge(last_line: &str, seeds_wanted: u64) -> Outcome {
     if violations > 0.0 {
         return Err(StepFailure::new(
             format!("the simulator found {violations} violations"),
-            "replay one: cargo xtask sim --seed S --trace",
+            "replay one by the command that is printed above",
         ));
     }
     Ok(())

@@ -12,6 +12,7 @@ use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::list::ListOp;
 use crate::coordinators::put::{IncomingPut, NotBegun, PutOp};
+use crate::coordinators::round::Intent;
 use crate::coordinators::stand_ins::may_stand_in;
 use crate::coordinators::upload::UploadOp;
 use crate::coordinators::upload_list::{UploadListOp, UploadPage};
@@ -235,7 +236,7 @@ impl CoordinatorStep<'_> {
             return incoming.origin.answer(self, answer(write_fault(refusal)));
         }
         if incoming.put.needs_round() {
-            return self.begin_round_write(incoming);
+            return self.begin_round_write(incoming, Intent::Write);
         }
         match PutOp::begin(self, &incoming) {
             Ok(op) => self.spawned.push(op),

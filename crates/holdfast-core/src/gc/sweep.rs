@@ -20,7 +20,7 @@ use crate::message::{Message, OpId};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::Place;
 use crate::planted::Planted;
-use crate::registry::system_settings;
+use crate::registry::{default_shards, system_settings};
 use crate::replica::garbage_index::PartSeen;
 use crate::replica::step::About;
 
@@ -139,9 +139,8 @@ impl SweepOp {
         }
     }
 
-    /// The place of the key that owns a chunk. For a deleted bucket nobody knows the shard of a
-    /// key. Any place will do then, because all members are asked (`homes_to_ask`) and no version
-    /// names the chunk.
+    /// The place of the key that owns a chunk. The settings of a past bucket are forgotten, but every
+    /// bucket has the default number of shards, and its orphans name their chunks there (rule B5).
     fn place_of(&mut self, step: &GcStep<'_>, owner: &ObjectKey) -> Option<Place> {
         step.place_of(owner).or_else(|| {
             let registry = &step.registry();
@@ -149,6 +148,7 @@ impl SweepOp {
             past.contains(&owner.bucket).then(|| {
                 let settings = BucketSettings {
                     id: owner.bucket,
+                    shards: default_shards(step.layout().members().len(), step.layout().partition_count()),
                     ..system_settings(1)
                 };
                 step.place(&settings, owner)

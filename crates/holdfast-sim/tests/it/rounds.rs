@@ -1,11 +1,11 @@
 //! Rounds in races that need more coincidences than seeds bring about. Each story runs twice: the
 //! promise must hold, and it must break with the planted fault of its rule.
 
-use holdfast_core::bucket::{Bucket, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
 use holdfast_core::condition::{Unmet, WriteCondition};
 use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::garbage::{GcReply, GcRequest};
-use holdfast_core::ids::{NodeId, PartId};
+use holdfast_core::ids::{NodeId, PartId, UploadId};
 use holdfast_core::member::facts::Trust;
 use holdfast_core::message::OpId;
 use holdfast_core::message::{Envelope, Message};
@@ -13,7 +13,9 @@ use holdfast_core::place::Place;
 use holdfast_core::planted::Planted;
 use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::registry_change::RegistryRow;
-use holdfast_core::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteError, WriteFault};
+use holdfast_core::request::{
+    Answer, Get, Put, PutValue, Request, Upload, UploadStep, WantedBodies, WriteError, WriteFault,
+};
 use holdfast_core::storage::{Space, Storage};
 use holdfast_sim::coverage::{Coverage, Situation};
 use holdfast_sim::run::{RunOptions, run};
@@ -435,5 +437,52 @@ fn exhausted_disks_take_deletions_and_nothing_else() {
         );
         assert!(wins(&cluster.ask_as(4, c, deletion)));
         assert_eq!(read(&mut cluster, a), [""]);
+    }
+}
+
+/// Both requests find the upload open. Both used to succeed, and the aborted upload became the object.
+#[test]
+fn an_upload_in_a_strict_bucket_is_completed_or_aborted() {
+    let (id, settings) = (
+        UploadId(1),
+        BucketSettings {
+            strict: true,
+            sloppy: false,
+            ..settings(2)
+        },
+    );
+    let upload = |step| {
+        Request::Upload(Upload {
+            settings,
+            key: key("k"),
+            step,
+        })
+    };
+    let abort = upload(UploadStep::Abort { id });
+    let complete = upload(UploadStep::Complete {
+        id,
+        etag: "whole".into(),
+        headers: Vec::new(),
+        manifest: Manifest { parts: Vec::new() },
+        condition: None,
+    });
+    for (slow, fast, object) in [(&abort, &complete, "whole"), (&complete, &abort, "old")] {
+        let (mut cluster, [a, b, c]) = cluster(None);
+        cluster.ask_as(5, a, put("old"));
+        cluster.ask(
+            a,
+            upload(UploadStep::Create {
+                id,
+                headers: Vec::new(),
+                initiator: String::new(),
+            }),
+        );
+        cluster.hold(b, a);
+        cluster.hold(c, a);
+        cluster.begin(2, a, slow.clone());
+        assert_eq!(fault_of(cluster.ask_as(3, b, fast.clone())), None);
+        cluster.release(b, a);
+        assert_eq!(fault_of(cluster.answer()), Some(WriteFault::NoSuchUpload));
+        assert_eq!(read(&mut cluster, b), [object]);
     }
 }

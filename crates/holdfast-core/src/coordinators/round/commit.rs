@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use crate::context::Context;
 use crate::coordinators::round::decide::Decision;
-use crate::coordinators::round::write::RoundWrite;
+use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep, unchanged, unknown, write_fault};
 use crate::ids::NodeId;
 use crate::message::{Message, OpId, Refusal};
@@ -110,6 +110,7 @@ impl CommitOp {
         }
         let (dot, context) = match decision {
             Ok(_) if step.now.mono_us < write.waits_for_all_us && !self.tally.is_settled() => return None,
+            Ok(_) if write.intent == Intent::AbortUpload => return Some(Answer::UploadAborted),
             Ok(written) => written.clone(),
             Err(fault) => return Some(unchanged(fault.clone())),
         };

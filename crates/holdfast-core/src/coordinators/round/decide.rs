@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use crate::context::Context;
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::round::write::RoundWrite;
-use crate::ids::{Dot, Tick};
+use crate::coordinators::round::write::{Intent, RoundWrite};
+use crate::ids::{Dot, RequestId, Tick};
 use crate::message::{ReadResult, RecordCopy};
 use crate::planted::Planted;
 use crate::record::Version;
@@ -87,13 +87,25 @@ impl Draft {
         Ok((dot, context))
     }
 
+    fn receipt(&self, request: RequestId) -> Option<&Receipt> {
+        self.proposal
+            .receipts
+            .iter()
+            .chain(&self.stored)
+            .find(|receipt| receipt.request == request)
+    }
+
     /// What an earlier attempt was told. A version that lives needs no receipt.
     fn earlier_decision(&self, write: &RoundWrite) -> Option<Result<Dot, WriteFault>> {
-        let mut receipts = self.proposal.receipts.iter().chain(&self.stored);
-        let (is_same, outcome) = if let Some(receipt) = receipts.find(|receipt| receipt.request == write.receipt) {
+        let (is_same, outcome) = if let Some(receipt) = self.receipt(write.receipt) {
             (receipt.fingerprint == write.fingerprint, receipt.outcome.map(round_dot))
         } else {
-            let version = self.proposal.copy.record.find_request(write.request)?;
+            let version = self
+                .proposal
+                .copy
+                .record
+                .find_request(write.request)
+                .filter(|_| write.intent != Intent::AbortUpload)?;
             let (was, is) = (&version.content, &write.content);
             (
                 (was.kind, was.size, &was.etag) == (is.kind, is.size, &is.etag),
@@ -108,7 +120,10 @@ impl Draft {
     }
 
     fn first_decision(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> Result<Dot, WriteFault> {
-        if write.is_repeated {
+        let is_closed = write
+            .closing_receipt()
+            .is_some_and(|upload| self.receipt(upload).is_some());
+        if is_closed || write.intent == Intent::RepeatCompletion {
             return Err(WriteFault::NoSuchUpload);
         }
         if write.content.is_past_commit(self.now_ms) {
@@ -119,12 +134,18 @@ impl Draft {
         let outcome = write.check(&copy.record).map(|()| tick);
         // A refusal gets a receipt, too. Otherwise a late attempt at the same request could succeed
         // after the client has been told that it failed.
-        self.proposal.receipts.push(Receipt {
-            request: write.receipt,
-            fingerprint: write.fingerprint,
-            outcome,
-        });
+        let closing = write.closing_receipt().filter(|_| outcome.is_ok());
+        for request in closing.into_iter().chain([write.receipt]) {
+            self.proposal.receipts.push(Receipt {
+                request,
+                fingerprint: write.fingerprint,
+                outcome,
+            });
+        }
         let mut dot = round_dot(outcome.map_err(WriteFault::Unmet)?);
+        if write.intent == Intent::AbortUpload {
+            return Ok(dot);
+        }
         let seen = copy.record.context().clone();
         if step.is_planted(Planted::RoundUsesOwnActor) {
             dot.actor = step.identity().actor;

@@ -31,6 +31,8 @@ use crate::quorum::{Tally, Vote, majority};
 use crate::register::Ballot;
 use crate::request::WriteFault;
 
+pub(crate) use crate::coordinators::round::write::Intent;
+
 /// Writes that may wait for the rounds of one key.
 const QUEUED_PER_KEY_MAX: usize = 1_024;
 
@@ -69,22 +71,12 @@ impl Rounds {
 
 impl CoordinatorStep<'_> {
     /// Adds a write to the next round of its key.
-    pub(crate) fn begin_round_write(&mut self, incoming: IncomingPut) {
-        self.enqueue(incoming, false);
-    }
-
-    /// Answers the completion of an upload that is completed already, by the receipt or the version
-    /// of the first completion. Its chunks may be gone, so it must not be written again (rule D10).
-    pub(crate) fn repeat_completion(&mut self, incoming: IncomingPut) {
-        self.enqueue(incoming, true);
-    }
-
-    fn enqueue(&mut self, incoming: IncomingPut, is_repeated: bool) {
+    pub(crate) fn begin_round_write(&mut self, incoming: IncomingPut, intent: Intent) {
         let (place, n) = (
             self.place(&incoming.put.settings, &incoming.put.key),
             incoming.put.settings.n,
         );
-        let write = RoundWrite::new(self, incoming, is_repeated);
+        let write = RoundWrite::new(self, incoming, intent);
         let queue = self.queue_of(&place, n);
         if queue.len() >= QUEUED_PER_KEY_MAX {
             self.note_refused();

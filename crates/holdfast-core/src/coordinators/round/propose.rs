@@ -163,7 +163,12 @@ impl ProposeOp {
                 ballot: step.new_ballot(&self.place),
             },
             known,
-            requests: self.batch.iter().flatten().map(|write| write.receipt).collect(),
+            requests: self
+                .batch
+                .iter()
+                .flatten()
+                .flat_map(|write| write.closing_receipt().into_iter().chain([write.receipt]))
+                .collect(),
             adds_data: self.batch.iter().flatten().any(|write| write.adds_data_under.is_some()),
         };
         self.ask_homes(step, prepare)

@@ -18,6 +18,17 @@ use crate::request::WriteFault;
 use crate::wire::field::Field;
 use crate::wire::record::bytes_digest;
 
+/// What a request asks of a round.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Intent {
+    Write,
+    /// Only to tell what became of an upload that is completed already. Its chunks may be gone, so
+    /// the object must not be written again (rule D10).
+    RepeatCompletion,
+    /// To close an upload and leave the record alone, unless a completion has come first.
+    AbortUpload,
+}
+
 pub(super) struct RoundWrite {
     pub(super) origin: Origin,
     /// The id that the version keeps.
@@ -27,7 +38,7 @@ pub(super) struct RoundWrite {
     pub(super) fingerprint: u64,
     pub(super) content: Content,
     pub(super) body: Bytes,
-    /// The row of the upload that the write completes.
+    /// The row of the upload that the write closes.
     pub(super) uploads: Vec<MultipartRow>,
     condition: WriteCondition,
     /// What the client had read, if it said so.
@@ -39,14 +50,13 @@ pub(super) struct RoundWrite {
     /// Until when the answer waits for every home that is up. That leaves time for the way back.
     pub(super) waits_for_all_us: u64,
     pub(super) deadline_us: u64,
-    /// The write may only be recognised, and not be done.
-    pub(super) is_repeated: bool,
+    pub(super) intent: Intent,
     /// A proposal with this write may exist, so no error may say that nothing has changed.
     pub(super) is_proposed: bool,
 }
 
 impl RoundWrite {
-    pub(super) fn new(step: &CoordinatorStep<'_>, incoming: IncomingPut, is_repeated: bool) -> Self {
+    pub(super) fn new(step: &CoordinatorStep<'_>, incoming: IncomingPut, intent: Intent) -> Self {
         let IncomingPut { put, request, .. } = incoming;
         let (content, body) = content_of(&put.value);
         let condition = *put.condition.unwrap_or_default();
@@ -75,9 +85,14 @@ impl RoundWrite {
                 0
             },
             deadline_us: step.now.after_ms(incoming.deadline_ms.into()),
-            is_repeated,
+            intent,
             is_proposed: incoming.may_have_begun,
         }
+    }
+
+    /// The id of the receipt that the one request leaves which closes an upload.
+    pub(super) fn closing_receipt(&self) -> Option<RequestId> {
+        (!self.uploads.is_empty()).then_some(self.request)
     }
 
     /// A round leaves no siblings. So a context is a condition, too: it must cover all that lives.

@@ -4,21 +4,21 @@
 //! Any node may coordinate these steps except completion, which puts a version and therefore runs
 //! on a home.
 
+mod close;
+
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::bucket::BucketSettings;
 use crate::condition::WriteCondition;
-use crate::content::{Manifest, StoredBody};
-use crate::coordinators::put::IncomingPut;
+use crate::content::Manifest;
 use crate::coordinators::write_lease::{lease_tick_max, with_room};
 use crate::coordinators::{
     CoordinatorLayer, CoordinatorStep, Origin, timed_out_read, unavailable_write, unchanged, unknown, write_fault,
 };
-use crate::ids::{NodeId, ObjectKey, RequestId, UploadId};
+use crate::ids::{NodeId, UploadId};
 use crate::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::{Place, after_prefix};
@@ -26,9 +26,7 @@ use crate::quorum::{QuorumState, Tally, Vote};
 use crate::replica::multipart_rows::{merge_values, range_of, upload_row};
 use crate::replica::step::About;
 use crate::replica::sync_queue::SyncWaiter;
-use crate::request::{
-    Answer, Put, PutValue, ReadFault, Upload, UploadInfo, UploadPart, UploadState, UploadStep, WriteFault,
-};
+use crate::request::{Answer, ReadFault, Upload, UploadInfo, UploadPart, UploadState, UploadStep, WriteFault};
 use crate::storage::Space;
 use crate::wire::rows::{PartRow, decode_part, decode_upload, encode_part};
 
@@ -368,6 +366,7 @@ impl UploadOp {
                 self.write(step, alloc::vec![row])
             }
             (Goal::Expire, Some(info)) if !step.has_expired(&info) => Progress::Done,
+            (Goal::Abort, Some(info)) if self.settings.strict => self.abort_by_round(step, info),
             (Goal::Abort | Goal::Expire | Goal::Complete { .. }, Some(mut info)) => {
                 info.state = UploadState::Aborted;
                 let row = upload_row(&self.place, &info);
@@ -420,83 +419,6 @@ impl UploadOp {
             rows.push(upload_row(&self.place, &info));
         }
         self.write(step, rows)
-    }
-
-    /// Puts the object and closes the upload in one batch. The request id of the put is the
-    /// upload's id, so that completing twice is one write (rule D7).
-    fn complete(&mut self, step: &mut CoordinatorStep<'_>, mut info: UploadInfo) -> Progress {
-        let Goal::Complete {
-            etag,
-            headers,
-            manifest,
-            condition,
-        } = &self.goal
-        else {
-            return Progress::Done;
-        };
-        info.state = UploadState::Completed;
-        let body = StoredBody::Chunked {
-            manifest: manifest.clone(),
-            commit_deadline_ms: info.commit_deadline_ms,
-        };
-        let value = PutValue::Object {
-            etag: etag.clone(),
-            headers: headers.clone(),
-            body,
-        };
-        let key = ObjectKey {
-            bucket: self.place.bucket,
-            key: self.place.key.clone(),
-        };
-        let put = Put {
-            settings: self.settings,
-            key,
-            context: None,
-            value,
-            w: None,
-            wait_all: false,
-            condition: condition.clone(),
-        };
-        let incoming = IncomingPut {
-            origin: self.origin,
-            request: RequestId(self.upload.0),
-            deadline_ms: (self.deadline_us.saturating_sub(step.now.mono_us) / 1000) as u32,
-            content_ms: self.content_ms,
-            put,
-            multipart: alloc::vec![upload_row(&self.place, &info)],
-            may_have_begun: self.was_completed,
-            granted_up_to: self.origin.granted_up_to(),
-        };
-        if self.was_completed && incoming.put.needs_round() {
-            step.repeat_completion(incoming);
-        } else {
-            step.begin_put(incoming);
-        }
-        Progress::Done
-    }
-
-    /// The upload was completed before. If its object is still there, that write is continued.
-    /// Otherwise the object was replaced since and its chunks may be gone, so no version may name
-    /// them again (rule D10). To find out, this node first makes the copies of the key equal: the
-    /// homes that told of the completion have one or the other.
-    fn check_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.was_completed = true;
-        ReadRepairOp::spawn(step, &self.place, self.settings.n);
-        Progress::Until(step.now.after_ms(RECHECK_MS).min(self.deadline_us))
-    }
-
-    fn recheck_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if step.is_being_repaired(&self.place) {
-            return Progress::Until(step.now.after_ms(RECHECK_MS).min(self.deadline_us));
-        }
-        let request = RequestId(self.upload.0);
-        let own = step.read_copy(&self.place);
-        let is_there = own.is_ok_and(|copy| copy.is_some_and(|copy| copy.record.find_request(request).is_some()));
-        let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
-        match self.info() {
-            Some(info) if is_there || needs_round => self.complete(step, info),
-            _ => self.fail(step, WriteFault::NoSuchUpload),
-        }
     }
 
     /// Begins to write rows to W homes.

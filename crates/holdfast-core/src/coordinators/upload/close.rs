@@ -1,0 +1,107 @@
+//! Closes an upload together with a write of its key: a completion, or an abort in a strict bucket.
+
+use alloc::boxed::Box;
+
+use crate::anti_entropy::read_repair::ReadRepairOp;
+use crate::condition::WriteCondition;
+use crate::content::StoredBody;
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::put::IncomingPut;
+use crate::coordinators::round::Intent;
+use crate::coordinators::upload::{Goal, RECHECK_MS, UploadOp};
+use crate::ids::RequestId;
+use crate::operation::Progress;
+use crate::replica::multipart_rows::upload_row;
+use crate::request::{Put, PutValue, UploadInfo, UploadState, WriteFault};
+
+impl UploadOp {
+    /// Puts the object and closes the upload in one batch.
+    pub(super) fn complete(&self, step: &mut CoordinatorStep<'_>, mut info: UploadInfo) -> Progress {
+        let Goal::Complete {
+            etag,
+            headers,
+            manifest,
+            condition,
+        } = &self.goal
+        else {
+            return Progress::Done;
+        };
+        info.state = UploadState::Completed;
+        let body = StoredBody::Chunked {
+            manifest: manifest.clone(),
+            commit_deadline_ms: info.commit_deadline_ms,
+        };
+        let value = PutValue::Object {
+            etag: etag.clone(),
+            headers: headers.clone(),
+            body,
+        };
+        let incoming = self.closing(step, &info, value, condition.clone());
+        if self.was_completed && incoming.put.needs_round() {
+            step.begin_round_write(incoming, Intent::RepeatCompletion);
+        } else {
+            step.begin_put(incoming);
+        }
+        Progress::Done
+    }
+
+    /// Of an abort and a completion that race in a strict bucket, only one succeeds (rule C5).
+    pub(super) fn abort_by_round(&self, step: &mut CoordinatorStep<'_>, mut info: UploadInfo) -> Progress {
+        info.state = UploadState::Aborted;
+        let incoming = self.closing(step, &info, PutValue::Deletion, None);
+        step.begin_round_write(incoming, Intent::AbortUpload);
+        Progress::Done
+    }
+
+    /// The request id is the upload's id, so that closing twice is one write (rule D7).
+    fn closing(
+        &self,
+        step: &CoordinatorStep<'_>,
+        closed: &UploadInfo,
+        value: PutValue,
+        condition: Option<Box<WriteCondition>>,
+    ) -> IncomingPut {
+        IncomingPut {
+            origin: self.origin,
+            request: RequestId(self.upload.0),
+            deadline_ms: (self.deadline_us.saturating_sub(step.now.mono_us) / 1000) as u32,
+            content_ms: self.content_ms,
+            put: Put {
+                settings: self.settings,
+                key: self.place.object_key(),
+                context: None,
+                value,
+                w: None,
+                wait_all: false,
+                condition,
+            },
+            multipart: alloc::vec![upload_row(&self.place, closed)],
+            may_have_begun: self.was_completed,
+            granted_up_to: self.origin.granted_up_to(),
+        }
+    }
+
+    /// The upload was completed before. If its object is still there, that write is continued.
+    /// Otherwise the object was replaced since and its chunks may be gone, so no version may name
+    /// them again (rule D10). To find out, this node first makes the copies of the key equal: the
+    /// homes that told of the completion have one or the other.
+    pub(super) fn check_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.was_completed = true;
+        ReadRepairOp::spawn(step, &self.place, self.settings.n);
+        Progress::Until(step.now.after_ms(RECHECK_MS).min(self.deadline_us))
+    }
+
+    pub(super) fn recheck_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if step.is_being_repaired(&self.place) {
+            return Progress::Until(step.now.after_ms(RECHECK_MS).min(self.deadline_us));
+        }
+        let request = RequestId(self.upload.0);
+        let own = step.read_copy(&self.place);
+        let is_there = own.is_ok_and(|copy| copy.is_some_and(|copy| copy.record.find_request(request).is_some()));
+        let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
+        match self.info() {
+            Some(info) if is_there || needs_round => self.complete(step, info),
+            _ => self.fail(step, WriteFault::NoSuchUpload),
+        }
+    }
+}
