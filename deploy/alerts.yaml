@@ -110,3 +110,10 @@ groups:
         annotations:
           summary: "nodes have run different versions for a day"
           do: "finish the upgrade, one node at a time; `holdfast cluster members` has the versions"
+      - alert: HoldfastOrphans
+        expr: max by (job) (holdfast_orphans) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "nodes hold objects of a deleted bucket"
+          do: "`holdfast bucket orphans` lists them; recover them into a bucket, or discard them"

@@ -52,6 +52,7 @@ def without(text: str) -> str:
     return rf"\A200(?!.*{text})"
 
 
+KEY_STAYS = "PreconditionFailed.*<Contents><Key>key<"
 REPLACE = {"x-amz-metadata-directive": "REPLACE"}
 CRC32 = {"x-amz-checksum-algorithm": "CRC32"}
 PARTS = {"x-amz-object-attributes": "ObjectParts"}
@@ -64,6 +65,10 @@ PROBES: dict[str, list[Probe]] = {
     "if-range": [Probe('"other"', r"\A200", {"range": "bytes=1-2"})],
     "if-match": [Probe('"other"', r"\A412")],
     "if-none-match": [Probe("*", r"\A304")],
+    **{f"{name} if-none-match": [Probe("*", r"\A412")] for name in ("PutObject", "CopyObject", "CompleteMultipartUpload")},
+    "x-amz-if-match-size": [Probe("1", r"\A412", instead_of="12")],
+    "x-amz-if-match-last-modified-time": [Probe(PAST, r"\A412", instead_of="{key_modified}")],
+    "x-amz-if-match-initiated-time": [Probe("{initiated}", r"\A204", instead_of=PAST)],
     "if-modified-since": [Probe("{key_modified}", r"\A304")],
     "if-unmodified-since": [Probe(PAST, r"\A412")],
     "x-amz-copy-source": [Probe("model/list/a%20b", "<ETag>[^<]*" + etag(b"listed")[1:-1] + r"[^\n]*</Copy")],
@@ -123,6 +128,9 @@ PROBES: dict[str, list[Probe]] = {
     ],
     "/Delete/Object/VersionId": [Probe("other", "<Error>.*<Contents><Key>key<", instead_of="null")],
     "/Delete/Object/Key": [Probe("absent", "<Contents><Key>key<")],
+    "/Delete/Object/ETag": [Probe('"other"', KEY_STAYS, instead_of=etag(b"the old body"))],
+    "/Delete/Object/Size": [Probe("1", KEY_STAYS, instead_of="12")],
+    "/Delete/Object/LastModifiedTime": [Probe(PAST, KEY_STAYS)],
     "/Delete/Quiet": [Probe("true", without("<Deleted>")), Probe("false", "<Deleted>", instead_of="true")],
     "/CompleteMultipartUpload/Part/ETag": [Probe(etag(b""), "InvalidPart")],
     "/CompleteMultipartUpload/Part/PartNumber": [Probe("7", "InvalidPart")],

@@ -501,8 +501,6 @@ def refusals():
             "public acl": lambda: s3.put_object(Bucket=BUCKET, Key="acl", Body=b"", ACL="public-read"),
             "encryption key": lambda: s3.put_object(Bucket=BUCKET, Key="sse", Body=b"", SSECustomerAlgorithm="AES256", SSECustomerKey="0" * 32),
             "object lock": lambda: s3.put_object(Bucket=BUCKET, Key="lock", Body=b"", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=datetime(2030, 1, 1, tzinfo=timezone.utc)),
-            "conditional put": lambda: s3.put_object(Bucket=BUCKET, Key="cond", Body=b"", IfNoneMatch="*"),
-            "conditional replace": lambda: s3.put_object(Bucket=BUCKET, Key="to", Body=b"", IfMatch='"x"'),
         }
         wrong = []
         for what, attempt in attempts.items():
@@ -515,8 +513,21 @@ def refusals():
             if answered != ("NotImplemented", 501):
                 wrong.append(f"{what}: {answered}")
         assert not wrong, "; ".join(wrong)
-        for key in ("acl", "sse", "lock", "cond"):
+        for key in ("acl", "sse", "lock"):
             assert error_of(s3.head_object, Bucket=BUCKET, Key=key)[1] == 404, f"{key} was stored although refused"
+
+    with check("conditions hold as the SDK writes them, and its retry is told the first success"):
+        target = {"Bucket": BUCKET, "Key": "cond"}
+        retrying = harness.s3_client()
+        # The first answer of each call counts as lost.
+        retrying.meta.events.register_first("needs-retry.s3", lambda attempts, **_: 0 if attempts == 1 else None)
+        made = retrying.put_object(**target, Body=b"first", IfNoneMatch="*")
+        assert error_of(s3.put_object, **target, Body=b"first", IfNoneMatch="*") == ("PreconditionFailed", 412)
+        copied = retrying.copy_object(**target, CopySource=f"{BUCKET}/to", IfMatch=made["ETag"])
+        now = s3.head_object(**target)
+        deleted = retrying.delete_object(**target, IfMatch=now["ETag"], IfMatchSize=now["ContentLength"], IfMatchLastModifiedTime=now["LastModified"])
+        assert [answer["ResponseMetadata"]["RetryAttempts"] for answer in (made, copied, deleted)] == [1, 1, 1]
+        assert error_of(s3.delete_object, **target, IfMatch="*") == ("NoSuchKey", 404)
 
     with check("defaults that clients send anyway are taken"):
         s3.put_object(Bucket=BUCKET, Key="default", Body=b"", ACL="private", StorageClass="STANDARD")

@@ -35,7 +35,6 @@ PORT_BASE = int(S3_ENDPOINTS[0].rsplit(":", 1)[1])
 # Nodes take ten ports each from there on; what follows is free.
 FREE_PORTS = PORT_BASE + 10 * len(S3_ENDPOINTS)
 TOKEN_FILE = Path(nodes.DATA) / "node-0/data/gateway-token"
-KEYS_BELIEVED_S = 60
 FROZEN_S = 10
 # A gateway gives back what it keeps 12 to 17 s after the last request.
 AT_REST_S = 19
@@ -326,7 +325,7 @@ with check("what only a node can tell, a gateway says it cannot; what it can, it
     assert "reaches 5 of 5" in run(nodes.BINARY, "cluster", "status", "--rest-endpoint", A.rest)
     assert asked(A.rest, "/metrics")[0] == 200 and asked(A.rest, "/health/live")[0] == 200
 
-with check("keys: made and used anywhere; one that was disabled before its first use is refused at once, and so where it is disabled"):
+with check("keys: made and used anywhere; one that was disabled is refused everywhere at once"):
     made = [told(REST_ENDPOINTS[0], "/v1/keys", method="POST", body=json.dumps({"name": name}).encode(), expect=201) for name in ("unused", "used")]
     unused, used = made
     assert read(client_of(used, A.s3), "crud/again") == b"version 5" and read(client_of(used, B.s3), "crud/again") == b"version 5"
@@ -335,8 +334,7 @@ with check("keys: made and used anywhere; one that was disabled before its first
         assert error_of(client_of(unused, gateway.s3).list_buckets)[1] == 403
     told(A.rest, f"/v1/keys/{used['access_key_id']}/disable", method="POST")
     assert error_of(client_of(used, A.s3).list_buckets)[1] == 403
-    # B has read it, and believes that for a minute at most; looked at again below.
-    disabled = time.monotonic()
+    assert error_of(client_of(used, B.s3).list_buckets)[1] == 403
     wrong = {**used, "secret_access_key": "x" * 40, "access_key_id": harness.ACCESS_KEY}
     assert error_of(client_of(wrong, A.s3).list_buckets)[0] == "SignatureDoesNotMatch"
 
@@ -425,11 +423,6 @@ with check("every acknowledged object is there, through a node and through both 
     listed = {row["Key"]: row["ETag"].strip('"') for page in pages for row in page["Contents"]}
     missing = [key for key, (_, digest) in acknowledged.items() if listed.get(key) != digest]
     assert not missing, missing[:3]
-
-with check(f"a key that was disabled elsewhere is refused after {KEYS_BELIEVED_S} s at the latest"):
-    time.sleep(max(0.0, disabled + KEYS_BELIEVED_S + 1 - time.monotonic()))
-    for endpoint in (A.s3, B.s3):
-        assert error_of(client_of(used, endpoint).list_buckets)[1] == 403
 
 resting = time.monotonic()
 token = TOKEN_FILE.read_text()

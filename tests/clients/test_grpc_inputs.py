@@ -25,7 +25,7 @@ WRITES = "Objects.Put Objects.Delete"
 def fields(message: Descriptor) -> Iterator[str]:
     """The names of the fields that hold values, at any depth."""
     for field in message.fields:
-        is_nested = field.message_type and not field.message_type.GetOptions().map_entry
+        is_nested = field.message_type and field.message_type.name != "Timestamp" and not field.message_type.GetOptions().map_entry
         yield from fields(field.message_type) if is_nested else [field.name]
 
 
@@ -68,9 +68,9 @@ def _(op: str, name: str) -> None:
     assert key in str(call(op, key=key))
 
 
-@probe("Buckets.Create", "name n r w conflict sloppy")
+@probe("Buckets.Create", "name n r w conflict sloppy mode")
 def _(op: str, name: str) -> None:
-    value = {"name": "named", "conflict": 2, "sloppy": False}.get(name, 1)
+    value = {"name": "named", "conflict": 2, "mode": 2, "sloppy": False}.get(name, 1)
     chosen, default = call(op, **{"name": fresh(), name: value}), call(op, name=fresh())
     assert getattr(chosen.bucket, name) == value != getattr(default.bucket, name)
 
@@ -103,6 +103,15 @@ def _(op: str, name: str) -> None:
     key = fresh()
     first, retry, other = (call(op, key=key, request_id=request).dot for request in "aab")
     assert first == retry != other
+
+
+@probe(WRITES, "if_match if_none_match if_match_size if_match_modified")
+def _(op: str, name: str) -> None:
+    old = call("Objects.Put", key=fresh(), wait_all=True)
+    wrong, right = {"if_match": ("other", old.etag), "if_none_match": ("*", "other"), "if_match_size": (0, 5),
+                    "if_match_modified": ({"seconds": 1}, {"seconds": old.modified.seconds})}[name]
+    assert call(op, key=old.key, **{name: wrong}) == "precondition_failed"
+    assert call(op, key=old.key, **{name: right}).dot
 
 
 @probe("Objects.Put", "data size headers")

@@ -23,6 +23,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastAbstains": ({'holdfast_soundness{state="unvouched"}': "1"}, 20),
     "HoldfastOwesForADay": ({'holdfast_hints_owed_seconds{member="node-1"}': "86000+60"}, 20),
     "HoldfastSpaceHeld": ({'holdfast_gate_held{member="node-1"}': "1"}, 400),
+    "HoldfastOrphans": ({"holdfast_orphans": "1"}, 20),
     "HoldfastUnsafe": ({"holdfast_unsafe_no_sync": "1"}, 20),
     "HoldfastTooFewCopies": (found("unavailable"), 20),
     "HoldfastCopiesMissing": (found("copies_missing", "refilling"), 20),
@@ -53,6 +54,11 @@ with check("the metrics have the version, the process, the traffic and the disks
     assert abs(float(healthy["process_start_time_seconds"]) - time.time()) < 900
     assert int(scrape()["holdfast_received_bytes_total"]) >= 5000 and int(scrape()["holdfast_sent_bytes_total"]) > 0
     assert 0 < int(healthy['holdfast_disk_free_bytes{member="node-0"}']) < int(healthy['holdfast_disk_size_bytes{member="node-0"}'])
+
+with check("rounds are counted on the node that runs them"):
+    for number in range(40):
+        s3.put_object(Bucket="counted", Key=f"lock-{number}", Body=b"", IfNoneMatch="*")
+    assert int(scrape()["holdfast_rounds_chosen_total"]) > int(healthy["holdfast_rounds_chosen_total"])
 
 with check("buckets are counted, but only for a reader with credentials"):
     assert healthy['holdfast_bucket_bytes{bucket="counted"}'] == "5000"

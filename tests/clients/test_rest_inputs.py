@@ -11,7 +11,9 @@ from typing import Any
 import requests
 
 import harness
+import nodes
 from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, md5
+from orphans import make_orphans
 from probes import Probes, assert_waits_for_three, fresh
 
 Json = dict[str, Any]
@@ -20,6 +22,7 @@ DOCUMENT: Json = HTTP.get(f"{REST_ENDPOINTS[0]}/v1/openapi.json").json()
 ROUTES = {route["operationId"]: (method, path, route) for path, item in DOCUMENT["paths"].items() for method, route in item.items()}
 BODY, CRC = b"123456789", "rosUhgp5mIg="
 PUTS, READS, UPLOAD = "put_object post_object post_form", "read_object look_at_object", "begin_or_complete_upload"
+ORPHANED = make_orphans("orphaned", dict.fromkeys(("list/a", "list/b/c", "recover_orphan", "discard_orphan"), BODY))
 
 
 def fields(schema: Json) -> Iterator[str]:
@@ -76,6 +79,8 @@ def needs(op: str) -> Json:
         return {"grant": "Grant " + ok("plan_write", needs("plan_write"))["parts"][0]["grant"], "x-amz-checksum-crc64nvme": CRC}
     if op == "read_part":
         return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
+    if "orphan" in op and "id" in inputs_of(op):
+        return {"id": ORPHANED}
     if "upload" not in inputs_of(op):
         return {}
     begun = upload()
@@ -105,10 +110,10 @@ def _(op: str, name: str) -> None:
     assert key in response.text or (response.status_code == 404 and call(op, given).ok)
 
 
-@probe("create_bucket create_named_bucket", "n r w conflict sloppy .n .r .w .conflict .sloppy")
+@probe("create_bucket create_named_bucket", "n r w conflict sloppy mode .n .r .w .conflict .sloppy .mode")
 def _(op: str, name: str) -> None:
     bucket, field = fresh(), name.lstrip(".")
-    value = {"conflict": "siblings", "sloppy": False}.get(field, 1)
+    value = {"conflict": "siblings", "sloppy": False, "mode": "strict"}.get(field, 1)
     made = ok(op, {"bucket" if op == "create_bucket" else ".name": bucket, name: "false" if name == "sloppy" else value})
     assert made[field] == value
 
@@ -135,10 +140,10 @@ def _(op: str, name: str) -> None:
     assert ok(op, member=member["name"])["member"] == member
 
 
-@probe("list_objects", "prefix delimiter after limit")
+@probe("list_objects list_orphans", "prefix delimiter after limit")
 def _(op: str, name: str) -> None:
     value, key = {"prefix": ("list/b", "list/b/c"), "delimiter": ("/", "list/a"), "after": ("list/a", "list/b/c"), "limit": (1, "list/a")}[name]
-    assert [one["key"] for one in ok(op, {"prefix": "list/", name: value})["objects"]] == [key]
+    assert [one["key"] for one in ok(op, needs(op) | {"prefix": "list/", name: value})["objects"]] == [key]
 
 
 @probe(f"{PUTS} delete_object", "w wait")
@@ -211,6 +216,22 @@ def _(op: str, name: str) -> None:
     assert [call(op, {name: value}).status_code for value in values] == expected
 
 
+@probe(f"{PUTS} {UPLOAD} delete_object", "If-Match If-None-Match x-amz-if-match-size x-amz-if-match-last-modified-time")
+def _(op: str, name: str) -> None:
+    given = {"key": fresh()} | needs(op)
+    old = ok("put_object", key=given["key"], wait="all")
+    values = {"If-Match": ("other", old["etag"]), "If-None-Match": ("*", "other"), "x-amz-if-match-size": ("1", "9")}
+    wrong, right = values.get(name, ("Sun, 06 Nov 1994 08:49:37 GMT", old["modified"]))
+    assert call(op, given | {name: wrong}).status_code == 412
+    ok(op, given | {name: right})
+
+
+@probe("list_orphans recover_orphan discard_orphan", "id")
+def _(op: str, name: str) -> None:
+    given = {} if op == "list_orphans" else {"key": op}
+    assert [call(op, given, id=bucket).status_code for bucket in (ok("bucket_info")["id"], ORPHANED)] == [404, 200]
+
+
 @probe(READS, "If-Range")
 def _(op: str, name: str) -> None:
     assert [call(op, {name: f'"{tag}"'}, Range="bytes=1-2").status_code for tag in (md5(BODY), "old")] == [206, 200]
@@ -274,5 +295,16 @@ with check("every route refuses the parameters of all other routes"):
         for name in parameters - inputs_of(op).keys() - quorums - ({"key"} if op == "post_form" else set()):
             response = call(op, given | {name: 1})
             assert response.status_code == 400 and (op == "look_at_object" or f"`{name}`" in response.text), (op, name)
+
+# This is here because orphans take seconds to make.
+with check("the command line lists orphans, recovers those whose key is free, and discards the rest"):
+    command = (nodes.BINARY, "bucket", "orphans")
+    ok("create_bucket", bucket="orphaned")
+    ok("put_object", bucket="orphaned", key="list/a", body=b"mine")
+    assert [line.split()[-1] for line in harness.run(*command).splitlines()] == ["orphaned/list/a", "orphaned/list/b/c"]
+    assert harness.run(*command, ORPHANED, "--recover-into", "hf://orphaned", ok=(1,)) == "recovered list/b/c\n"
+    assert harness.run(*command, ORPHANED, "--discard") == "discarded list/a\n"
+    assert [call("read_object", bucket="orphaned", key=key).content for key in ("list/a", "list/b/c")] == [b"mine", BODY]
+    assert harness.run(*command) == "there are no orphans\n"
 
 harness.finish()

@@ -163,6 +163,7 @@ class Scene:
         upload = self.s3.create_upload({"x-amz-checksum-algorithm": algorithm} if algorithm else {})
         self.s3.upload_parts(upload, [PART, PART], algorithm)
         self.values["upload"] = upload.removeprefix("uploadId=")
+        self.values["initiated"] = self.s3.ask("GET", "uploads&prefix=key", key="").texts("Initiated")[0]
 
     def state(self) -> str:
         targets = ["/", "/model", "/model?uploads", "/model/key?uploadId=" + self.values["upload"]]

@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote_plus
 
 import harness
 from s3_cases import MISSING_FEATURES, cases
-from s3_wire import Client, Headers, Response, Signer, etag
+from s3_wire import Client, Headers, Response, Signer, checksum, etag
 
 OLD, NEW = b"the whole film", b"scene two"
 ETAG = etag(OLD)
@@ -56,6 +56,7 @@ def deletion(key: str) -> str:
     ("DELETE", "{upload}&partNumber=1", INVALID),
     ("DELETE", "uploadId=", "404 NoSuchUpload"),
     ("GET", "prefix=a", INVALID),
+    ("PUT", "if-none-match=%2A", NOT_IMPLEMENTED),
     ("GET", "part&{upload}&partNumber=1", NOT_IMPLEMENTED),
     *((method, "annotation", NOT_IMPLEMENTED) for method in ("GET", "PUT", "DELETE")),
     *(("PUT", query, NOT_IMPLEMENTED) for query in ("encryption", "renameObject", "tagging", "retention")),
@@ -85,15 +86,34 @@ def _(s3: Client, how: str, headers: Headers) -> None:
     assert s3.read() is None
 
 
-@cases("conditional writes are refused", [{"if-match": ETAG}, {"if-none-match": "*"}])
-def _(s3: Client, condition: Headers) -> None:
+@cases("a condition on a write holds, fails or is refused, but is never dropped", [
+    *(({"if-match": tags}, "200") for tags in (ETAG, ETAG.strip('"'), f'"old", {ETAG}', ['"old"', ETAG], "*")),
+    *(({"if-match": tags}, "412") for tags in ('"old"', f"W/{ETAG}", '""')),
+    *(({"if-none-match": tags}, "412") for tags in ("*", '"*"', ETAG, f'"old", W/{ETAG}')),
+    *(({"if-none-match": tags}, INVALID) for tags in ("", "a," * 33, "a" * 257)),
+    ({"if-none-match": ",".join(["a" * 256] * 32)}, "200"),
+    ({"if-match": ETAG, "if-none-match": "*"}, "412"),
+])
+def _(s3: Client, condition: Headers, outcome: str) -> None:
     s3.put(OLD)
-    upload = s3.create_upload()
-    write(s3, "put", condition).expect(NOT_IMPLEMENTED)
-    write(s3, "copy", condition).expect(NOT_IMPLEMENTED)
-    s3.ask("POST", upload, condition, s3.upload_parts(upload, [NEW])).expect(NOT_IMPLEMENTED)
-    s3.ask("DELETE", "", condition).expect(NOT_IMPLEMENTED)
-    assert s3.read() == OLD
+    write(s3, "put", condition).expect(outcome)
+    assert s3.read() == (NEW if outcome == "200" else OLD)
+
+
+@cases("what is missing fails a condition on the ETag, but none on size or time")
+def _(s3: Client) -> None:
+    s3.ask("DELETE", "", {"if-match": "*"}).expect("404 NoSuchKey")
+    s3.ask("DELETE", "", {"x-amz-if-match-size": "1"}).expect("204")
+    s3.ask("DELETE", "uploadId=" + "0" * 32, {"x-amz-if-match-initiated-time": "Sun, 06 Nov 1994 08:49:37 GMT"}).expect("204")
+
+
+@cases("a key that stands twice in a multi-delete is judged by each of its conditions")
+def _(s3: Client) -> None:
+    s3.put(OLD)
+    objects = "".join(f"<Object><Key>{s3.key}</Key><ETag>{tag}</ETag></Object>" for tag in ("other", ETAG))
+    body = f"<Delete>{objects}</Delete>".encode()
+    answer = s3.ask("POST", "delete", {"content-md5": checksum("MD5", body), "amz-sdk-invocation-id": "1"}, body, key="")
+    assert answer.texts("Deleted/Key") == answer.texts("Error/Key") == [s3.key] and s3.read() is None
 
 
 @cases("the tags of a new bucket are refused")

@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import harness
 import nodes
@@ -160,6 +161,26 @@ with check("at a terminal: completion, history over sessions, Ctrl-C and Ctrl-D"
     child.expect(pexpect.EOF)
     child.close()
     assert child.exitstatus == 0, (child.exitstatus, child.signalstatus)
+
+with check("of shells that save one key through different nodes, one succeeds"):
+    scripts = [f"connect {endpoint}\nsave raced {number}\n".encode() for number, endpoint in enumerate(REST_ENDPOINTS * 2)]
+    with ThreadPoolExecutor(len(scripts)) as pool:
+        outputs = list(pool.map(lambda script: harness.run(nodes.BINARY, "shell", stdin=script, ok=(0, 1)), scripts))
+    assert [str(number) for number, output in enumerate(outputs) if "saved in" in output] == [shell("cat raced\n")[0]], outputs
+
+with check("mb makes a strict bucket, and cp and rm obey conditions, also for a file in parts"):
+    harness.run(nodes.BINARY, "mb", "--mode", "strict", "hf://shell", ok=(1,))
+    harness.run(nodes.BINARY, "mb", "--mode", "strict", "hf://locks")
+    assert "mode     strict" in harness.run(nodes.BINARY, "bucket", "info", "hf://locks")
+    for size in (1, 9 * harness.MIB):
+        write_file(WORK / "guarded", bytes(size))
+        for code in (0, 1):
+            harness.run(nodes.BINARY, "cp", "--if-none-match", "*", "guarded", "hf://locks/k", ok=(code,))
+        etag = json.loads(harness.run(nodes.BINARY, "stat", "--json", "hf://locks/k"))["etag"]
+        for tag, code in (("other", 1), (etag, 0), (etag, 3)):
+            harness.run(nodes.BINARY, "rm", "--if-match", tag, "hf://locks/k", ok=(code,))
+    # An upload that was left open would keep the bucket.
+    harness.run(nodes.BINARY, "rb", "hf://locks")
 
 with check("with a node killed the shell goes on, and names those that have a key"):
     gone = len(REST_ENDPOINTS) - 1

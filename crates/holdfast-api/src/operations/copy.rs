@@ -33,6 +33,15 @@ impl ObjectRef<'_> {
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         let source = SourceObject::find(self.backend, from).await?;
+        self.copy_version(&source, copy, options).await
+    }
+
+    pub(super) async fn copy_version(
+        self,
+        source: &SourceObject<'_>,
+        copy: CopyChanges,
+        options: WriteOptions,
+    ) -> BackendResult<CommittedObject> {
         let content = &source.found.version.content;
         let mut headers = copy.headers;
         if !copy.replaces_headers {
@@ -76,11 +85,11 @@ impl ObjectRef<'_> {
 type SourceBody = IncomingBody<BoxStream<'static, BackendResult<Bytes>>>;
 
 /// The version that is copied.
-struct SourceObject<'a> {
-    backend: &'a Backend,
-    bucket: Arc<Bucket>,
-    key: &'a str,
-    found: FoundObject,
+pub(super) struct SourceObject<'a> {
+    pub(super) backend: &'a Backend,
+    pub(super) bucket: Arc<Bucket>,
+    pub(super) key: &'a str,
+    pub(super) found: FoundObject,
 }
 
 impl<'a> SourceObject<'a> {

@@ -101,7 +101,7 @@ impl ObjectRef<'_> {
 }
 
 impl FoundObject {
-    fn new(got: &GetOutcome, version: &Version) -> Self {
+    pub(super) fn new(got: &GetOutcome, version: &Version) -> Self {
         let row = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
         Self {
             version: version.clone(),

@@ -16,6 +16,7 @@ mod error;
 mod get;
 mod list;
 mod multipart;
+mod orphans;
 mod put;
 pub(crate) mod samples;
 

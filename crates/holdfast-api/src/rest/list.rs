@@ -1,6 +1,7 @@
 //! Lists the objects of a bucket in pages.
 
 use axum::extract::{Path, State};
+use holdfast_core::bucket::Bucket;
 use holdfast_core::request::{List, PageEntry};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use super::buckets::InBucket;
 use super::json::{ClockEntry, SortedJson, Success, clock, dot_text, time};
 use super::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
 use super::query::Query;
+use crate::operations::Backend;
 use crate::problem::ApiResult;
 
 /// Options of a listing.
@@ -82,6 +84,14 @@ pub(super) async fn list(
     Query(options): Query<ListOptions>,
 ) -> ApiResult<SortedJson<ObjectPage>> {
     let bucket = app.backend.bucket(&bucket).await?;
+    page_of(&app.backend, &bucket, options).await
+}
+
+pub(super) async fn page_of(
+    backend: &Backend,
+    bucket: &Bucket,
+    options: ListOptions,
+) -> ApiResult<SortedJson<ObjectPage>> {
     let page = List {
         settings: bucket.settings,
         prefix: options.prefix,
@@ -89,7 +99,7 @@ pub(super) async fn list(
         after: options.after,
         count_max: options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX),
     };
-    let page = app.backend.list(page).await?;
+    let page = backend.list(page).await?;
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());
     for entry in page.entries {
         match entry {

@@ -25,6 +25,7 @@ mod metrics;
 mod object;
 mod object_json;
 mod openapi;
+mod orphans;
 mod problem_responses;
 mod query;
 mod repair;
@@ -93,6 +94,7 @@ pub(crate) struct RestState {
     root_key_id: Option<String>,
     region: String,
     watch: ClusterWatch,
+    orphans: metrics::OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
 }
 
@@ -105,6 +107,7 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            orphans: metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
         });
@@ -242,6 +245,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), Some("locate")) | (Some("locate"), _) => "locate",
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
+        (Some("orphans"), _) => "orphans",
         (Some("repair"), _) => "repair",
         (Some("layout"), _) => "layout",
         (Some("stats"), _) => "stats",
@@ -278,6 +282,8 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             object::delete
         ))
         .routes(routes!(meta::read))
+        .routes(routes!(orphans::count))
+        .routes(routes!(orphans::list, orphans::recover, orphans::discard))
         .routes(routes!(chunks::read))
         .routes(routes!(share::share))
         .routes(routes!(

@@ -173,6 +173,7 @@ mod tests {
         router(Arc::new(RestState {
             backend: Arc::clone(&backend),
             authenticator: Arc::new(RestAuthenticator::new(&Default::default(), Arc::clone(&backend))),
+            orphans: crate::rest::metrics::OrphanGauge::default(),
             root_key_id: None,
             region: "here-1".to_owned(),
             watch: ClusterWatch::begin(backend, sessions, None),

@@ -16,14 +16,14 @@ use holdfast_core::config::{COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_
 use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
-use holdfast_core::ids::{ActorId, ChunkId, ClusterId, NodeId, Position, RequestId};
+use holdfast_core::ids::{ActorId, BucketId, ChunkId, ClusterId, NodeId, Position, RequestId};
 use holdfast_core::layout::{Layout, Member};
-use holdfast_core::node::{Input, Node};
+use holdfast_core::node::{Input, Node, RoundStats};
 use holdfast_core::place::{chunk_position, partition_of, shard_of, shard_position};
 use holdfast_core::registry::Registry;
 use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{
-    Answer, ClientRequest, Location, ReadFault, Request, StateChange, WriteError, WriteFault,
+    Answer, ClientRequest, Location, ObjectCount, ReadFault, Request, StateChange, WriteError, WriteFault,
 };
 use holdfast_core::time::Now;
 use holdfast_node::client::{ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler};
@@ -61,7 +61,7 @@ struct Core {
     waiting: BTreeMap<u64, oneshot::Sender<Effect>>,
     events: broadcast::Sender<(u64, ClusterEvent)>,
     chunks_written: BTreeSet<ChunkId>,
-    write_fault: Option<WriteFault>,
+    write_error: Option<WriteError>,
     read_fault: Option<ReadFault>,
 }
 
@@ -101,7 +101,14 @@ impl MemoryNode {
 
     /// Makes all writes fail. `None` ends that.
     pub fn fail_writes(&self, fault: Option<WriteFault>) {
-        self.core.lock().write_fault = fault;
+        let state = StateChange::Unchanged;
+        self.core.lock().write_error = fault.map(|fault| WriteError { state, fault });
+    }
+
+    /// Makes all writes fail with an unknown outcome.
+    pub fn leave_writes_unknown(&self, fault: WriteFault) {
+        let state = StateChange::Unknown;
+        self.core.lock().write_error = Some(WriteError { state, fault });
     }
 
     /// Makes all reads fail, and the node not ready. `None` ends that.
@@ -165,7 +172,7 @@ impl Core {
             waiting: BTreeMap::new(),
             events: broadcast::Sender::new(1_024),
             chunks_written: BTreeSet::new(),
-            write_fault: None,
+            write_error: None,
             read_fault: None,
         }
     }
@@ -207,8 +214,7 @@ impl Core {
         if request.is_read() {
             return self.read_fault.clone().map(Answer::ReadFailed);
         }
-        let (state, fault) = (StateChange::Unchanged, self.write_fault.clone()?);
-        Some(Answer::WriteFailed(WriteError { state, fault }))
+        self.write_error.clone().map(Answer::WriteFailed)
     }
 }
 
@@ -337,6 +343,15 @@ impl NodeControl for MemoryNode {
 
     fn repair_report(&self) -> RepairReport {
         self.core.lock().node.repair().clone()
+    }
+
+    fn rounds(&self) -> RoundStats {
+        self.core.lock().node.rounds()
+    }
+
+    fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
+        let core = self.core.lock();
+        core.node.orphans(&core.store).ok()
     }
 
     fn chunk_homes(&self, _: &Bucket, _: ChunkId) -> Vec<NodeId> {

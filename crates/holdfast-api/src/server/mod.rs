@@ -10,6 +10,8 @@ mod node;
 mod readiness;
 mod view;
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
@@ -18,10 +20,11 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::event::ClusterEvent;
-use holdfast_core::ids::{ChunkId, NodeId, Position};
+use holdfast_core::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::layout::Layout;
+use holdfast_core::node::RoundStats;
 use holdfast_core::repair::RepairReport;
-use holdfast_core::request::{Location, ReadFault};
+use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
 use holdfast_node::peer::PeerStatus;
 use holdfast_store::DiskGauge;
@@ -66,6 +69,10 @@ pub trait NodeControl: Send + Sync {
     fn start_repair(&self);
     /// Progress of the running repair, or the result of the last one.
     fn repair_report(&self) -> RepairReport;
+    /// What this node has done in rounds since its start.
+    fn rounds(&self) -> RoundStats;
+    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read.
+    fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
     /// The homes of a chunk, in order of preference.
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId>;
     /// The message authentication code of a grant. Only members can compute it.

@@ -9,12 +9,12 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::gossip::MemberView as Seen;
-use holdfast_core::ids::{ChunkId, NodeId, Position};
+use holdfast_core::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::layout::Layout;
 use holdfast_core::member::state::MemberState;
-use holdfast_core::node::Owed;
+use holdfast_core::node::{Owed, RoundStats};
 use holdfast_core::repair::RepairReport;
-use holdfast_core::request::{Location, ReadFault};
+use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
 use holdfast_node::founding::RegisteredWith;
 use holdfast_node::peer::PeerStatus;
@@ -142,6 +142,14 @@ impl NodeControl for NodeServer {
 
     fn repair_report(&self) -> RepairReport {
         self.running.repair_report()
+    }
+
+    fn rounds(&self) -> RoundStats {
+        self.running.rounds()
+    }
+
+    fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
+        self.running.orphans()
     }
 
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId> {

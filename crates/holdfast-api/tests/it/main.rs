@@ -3,11 +3,14 @@
 mod access_log;
 mod bad_input;
 mod client;
+mod conditions;
 mod console;
 mod grpc;
 mod http2;
 mod limits;
 mod operations;
+mod orphans;
+mod registry_races;
 mod rest;
 mod rest_inputs;
 mod revocation;

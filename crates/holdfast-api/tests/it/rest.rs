@@ -383,7 +383,7 @@ fn problems_say_what_to_do_and_whether_anything_changed() {
         &server,
         "PUT",
         "/v1/buckets/things/objects/k",
-        &[("if-match", "x")],
+        &[("if-unmodified-since", "x")],
         b"",
     );
     assert_eq!(conditional.status, 501);

@@ -25,7 +25,7 @@ const UNKEPT: [(&str, &str, u16); 12] = [
     ("x-amz-storage-class", "GLACIER", 501),
     ("x-amz-trailer", "x-amz-checksum-crc32", 501),
     ("content-range", "bytes 0-0/9", 501),
-    ("if-none-match", "*", 501),
+    ("if-unmodified-since", "x", 501),
     ("x-amz-copy-source", "things/other", 400),
     ("x-amz-checksum-md4", "AAAA", 400),
 ];
@@ -71,7 +71,7 @@ fn rest_refuses_what_it_does_not_keep() {
 fn grpc_refuses_what_it_does_not_keep() {
     with_clients(&with_bucket(""), async |mut clients| {
         let fields = ["x-amz-meta-a", "holdfast-context", "holdfast-request-id"].map(|name| (name, "1", 400));
-        for (name, value, status) in UNKEPT.into_iter().chain(fields) {
+        for (name, value, status) in UNKEPT.into_iter().chain(fields).chain([("if-none-match", "*", 501)]) {
             let mut put = tonic::Request::new(futures_util::stream::iter([header_part(header("k"))]));
             put.metadata_mut().insert(name, value.parse().unwrap());
             let code = if status == 501 {

@@ -259,8 +259,7 @@ fn faults_become_s3_errors() {
 fn unimplemented_features_are_refused() {
     let server = with_bucket();
     for (name, value) in [
-        ("if-none-match", "*"),
-        ("if-match", "\"x\""),
+        ("if-unmodified-since", "x"),
         ("x-amz-server-side-encryption", "AES256"),
         ("x-amz-object-lock-mode", "COMPLIANCE"),
         ("x-amz-tagging", "a=b"),

@@ -1,13 +1,16 @@
 //! Membership as gossip sees it, and the status of this node for front ends and metrics.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::gossip::MemberView;
-use holdfast_core::ids::NodeId;
+use holdfast_core::ids::{BucketId, NodeId};
 use holdfast_core::member::facts::Trust;
+use holdfast_core::node::RoundStats;
 use holdfast_core::node::{Input, Owed};
+use holdfast_core::request::ObjectCount;
 use tokio::time::Instant;
 
 use super::datagram::frontend_datagram;
@@ -110,6 +113,19 @@ impl RunningNode {
     #[must_use]
     pub fn garbage(&self) -> holdfast_core::garbage::GarbageStats {
         self.inner.lock_core().node.garbage()
+    }
+
+    /// What this node has done in rounds since its start.
+    #[must_use]
+    pub fn rounds(&self) -> RoundStats {
+        self.inner.lock_core().node.rounds()
+    }
+
+    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read.
+    #[must_use]
+    pub fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
+        let core = self.inner.lock_core();
+        core.node.orphans(&core.engine).ok()
     }
 
     /// Measures the disk without locking the core.

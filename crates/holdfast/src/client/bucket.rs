@@ -2,24 +2,39 @@
 
 use std::sync::Arc;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use rusty_s3::Method;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
 use crate::client::connection::{RestArgs, S3Args};
+use crate::client::orphans::{self, OrphansArgs};
 use crate::client::print::Printer;
 use crate::client::remove::{abort_uploads, remove_all};
 use crate::client::rest::{RestClient, number, text};
 use crate::client::s3::{S3Client, S3Request};
+use crate::client::s3_response::not_strict;
 use crate::client::uri::HfUri;
-use crate::failure::Failure;
+use crate::failure::{Changes, Failure};
+
+const MODE_HEADER: &str = "x-holdfast-mode";
+
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ModeArg {
+    /// Plain writes go on while most replicas of a key are down
+    Available,
+    /// Every read and write is linearizable, and needs most replicas of its key
+    Strict,
+}
 
 /// Create a bucket
 #[derive(Args, Debug)]
 pub struct MbArgs {
     /// The bucket, as hf://BUCKET
     pub uri: HfUri,
+    /// What the bucket promises. It cannot be changed later
+    #[arg(long, value_enum, default_value_t = ModeArg::Available)]
+    pub mode: ModeArg,
     #[command(flatten)]
     pub s3: S3Args,
 }
@@ -46,6 +61,7 @@ pub enum BucketCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    Orphans(OrphansArgs),
 }
 
 /// Runs `mb`.
@@ -55,7 +71,10 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     // S3 answers the creation of an existing bucket like that of a new one. Any other failure of
     // this request comes again with the next, whose response has a body that explains it.
     let existed = s3.send(S3Request::bucket(Method::Head, name)).await.is_ok();
-    s3.send(S3Request::bucket(Method::Put, name)).await?;
+    match mb.mode {
+        ModeArg::Available => drop(s3.send(S3Request::bucket(Method::Put, name)).await?),
+        ModeArg::Strict => make_strict(&s3, name, existed).await?,
+    }
     let mut out = Printer::new(json);
     let text = if existed {
         format!("hf://{name} exists already")
@@ -64,6 +83,24 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     };
     out.line(text, || json!({ "made": name, "existed": existed }))?;
     out.finish()
+}
+
+/// An earlier release ignores the header, so the mode is read back.
+async fn make_strict(s3: &S3Client, name: &str, existed: bool) -> Result<(), Failure> {
+    s3.send(S3Request::bucket(Method::Put, name).header(MODE_HEADER, "strict"))
+        .await?;
+    let made = s3.send(S3Request::bucket(Method::Head, name)).await?;
+    if made.headers().get(MODE_HEADER).is_some_and(|mode| mode == "strict") {
+        return Ok(());
+    }
+    if existed {
+        return Err(not_strict(name));
+    }
+    let failure = Failure::new(
+        "the server runs a release without strict buckets",
+        format!("run `holdfast rb hf://{name}`, upgrade all nodes and gateways, and try again"),
+    );
+    Err(failure.changes(Changes::Partial(format!("hf://{name} was created, but is not strict"))))
 }
 
 /// Runs `rb`.
@@ -91,9 +128,15 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
 
 /// Runs `bucket …`.
 pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
-    let BucketCommand::Info { uri, rest } = command;
+    match command {
+        BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
+        BucketCommand::Orphans(args) => orphans::run(args, json).await,
+    }
+}
+
+async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let name = uri.whole_bucket()?;
-    let answer = RestClient::from_args(&rest)?.get(&["buckets", name], &[]).await?;
+    let answer = RestClient::from_args(rest)?.get(&["buckets", name], &[]).await?;
     let mut out = Printer::new(json);
     if json {
         out.line("", || answer)?;
@@ -103,8 +146,8 @@ pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     out.line(format!("objects  {}", number(&answer, "objects")), || json!(null))?;
     let bytes = number(&answer, "bytes");
     out.line(format!("bytes    {bytes} ({})", show_bytes(bytes)), || json!(null))?;
-    for (name, key) in [("owner", "owner"), ("created", "created"), ("conflict", "conflict")] {
-        if let Some(value) = text(&answer, key) {
+    for name in ["owner", "created", "conflict", "mode"] {
+        if let Some(value) = text(&answer, name) {
             out.line(format!("{name:8} {value}"), || json!(null))?;
         }
     }

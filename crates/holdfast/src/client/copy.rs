@@ -12,6 +12,7 @@ use rusty_s3::Method;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
+use crate::client::conditions::ConditionArgs;
 use crate::client::connection::S3Args;
 use crate::client::direct::download::ExpectedObject;
 use crate::client::direct::{DirectArgs, TransferStats};
@@ -48,6 +49,8 @@ pub struct CpArgs {
     #[arg(short, long)]
     pub quiet: bool,
     #[command(flatten)]
+    pub conditions: ConditionArgs,
+    #[command(flatten)]
     pub direct: DirectArgs,
     #[command(flatten)]
     pub s3: S3Args,
@@ -72,6 +75,16 @@ pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
         quiet: cp.quiet,
         out: Printer::for_changes(json),
     };
+    let conditions = cp.conditions.into_headers();
+    if !conditions.is_empty() {
+        if !matches!(cp.to, PathOrUri::Uri(_)) {
+            return Err(Failure::usage(
+                "a condition needs a target in the cluster",
+                "omit --if-match and --if-none-match",
+            ));
+        }
+        copier.transfer.s3 = Arc::new(S3Client::from_args(&cp.s3)?.with_conditions(conditions));
+    }
     match (cp.from, cp.to, cp.recursive) {
         (PathOrUri::Path(from), PathOrUri::Uri(to), false) => copier.put_file(&from, &to).await?,
         (PathOrUri::Path(from), PathOrUri::Uri(to), true) => copier.put_tree(&from, &to).await?,

@@ -7,6 +7,7 @@
 pub mod body_upload;
 pub mod bucket;
 pub mod cluster;
+pub mod conditions;
 pub mod connect_error;
 pub mod connection;
 pub mod copy;
@@ -20,6 +21,7 @@ pub mod list;
 pub mod local_node;
 pub mod mtime;
 pub mod object;
+pub mod orphans;
 pub mod output_target;
 pub mod print;
 pub mod progress;

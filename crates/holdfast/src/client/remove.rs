@@ -27,6 +27,9 @@ pub struct RmArgs {
     /// With -r: delete all keys that begin with KEY, so that 2026 also matches 2026-drafts
     #[arg(long, requires = "recursive")]
     pub prefix: bool,
+    /// Delete only if the object has this ETag, which `holdfast stat` shows
+    #[arg(long, value_name = "ETAG", conflicts_with = "recursive")]
+    pub if_match: Option<String>,
     /// Do not print deleted objects
     #[arg(short, long)]
     pub quiet: bool,
@@ -36,7 +39,8 @@ pub struct RmArgs {
 
 /// Runs `rm`.
 pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
-    let s3 = Arc::new(S3Client::from_args(&rm.s3)?);
+    let conditions = Vec::from_iter(rm.if_match.map(|etag| ("if-match", etag)));
+    let s3 = Arc::new(S3Client::from_args(&rm.s3)?.with_conditions(conditions));
     let mut out = Printer::for_changes(json);
     for uri in &rm.uris {
         if rm.recursive {

@@ -8,13 +8,15 @@ use reqwest::{Client, Method, Response, Url};
 use serde_json::Value;
 
 use crate::client::connect_error::ConnectError;
-use crate::client::connection::{RestArgs, error_chain, http};
+use crate::client::connection::{RestArgs, error_chain, http, http_without_timeout};
 use crate::failure::{Changes, Exit, Failure};
 
 pub struct RestClient {
     http: Client,
     endpoints: Vec<Url>,
     token: String,
+    /// Sent with every request.
+    headers: Vec<(&'static str, &'static str)>,
 }
 
 impl RestClient {
@@ -27,7 +29,42 @@ impl RestClient {
             http: http(&endpoints, args.ca_bundle.as_deref())?,
             endpoints,
             token: args.token()?,
+            headers: Vec::new(),
         })
+    }
+
+    /// For requests that take as long as a copy of an object.
+    pub fn without_timeout(args: &RestArgs) -> Result<Self, Failure> {
+        let client = Self::from_args(args)?;
+        Ok(Self {
+            http: http_without_timeout(&client.endpoints, args.ca_bundle.as_deref())?,
+            ..client
+        })
+    }
+
+    pub fn with_header(mut self, name: &'static str, value: &'static str) -> Self {
+        self.headers.push((name, value));
+        self
+    }
+
+    /// Sends a write whose caller acts on some refusals. The inner error is the node's refusal.
+    pub async fn try_write(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &[(&str, &str)],
+        body: Option<Body>,
+    ) -> Result<Result<Value, RefusedWrite>, Failure> {
+        let response = self.send_to_any(method, path, query, body).await?;
+        let status = response.status();
+        if status.is_success() {
+            return read(response).await.map(Ok);
+        }
+        let answer = read(response).await.unwrap_or_default();
+        Ok(Err(RefusedWrite {
+            code: text(&answer, "error").unwrap_or_default().to_owned(),
+            failure: failure_of_answer(status.as_u16(), &answer, &path.join("/"), true),
+        }))
     }
 
     pub async fn get(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, Failure> {
@@ -118,6 +155,9 @@ impl RestClient {
                 .http
                 .request(method.clone(), address(endpoint, path, query))
                 .bearer_auth(&self.token);
+            for (name, value) in &self.headers {
+                request = request.header(*name, *value);
+            }
             if let Some(body) = &body {
                 request = request.header("content-type", body.kind).body(body.bytes.clone());
             }
@@ -141,9 +181,15 @@ impl RestClient {
     }
 }
 
-struct Body {
-    bytes: Vec<u8>,
-    kind: &'static str,
+pub struct RefusedWrite {
+    /// The word in the field `error`.
+    pub code: String,
+    pub failure: Failure,
+}
+
+pub struct Body {
+    pub bytes: Vec<u8>,
+    pub kind: &'static str,
 }
 
 impl Body {

@@ -47,6 +47,8 @@ pub struct S3Client {
     current: AtomicUsize,
     region: String,
     credentials: Credentials,
+    /// Headers for each request that replaces or deletes an object.
+    conditions: Vec<(&'static str, String)>,
 }
 
 pub struct S3Request<'a> {
@@ -104,6 +106,16 @@ impl<'a> S3Request<'a> {
         self
     }
 
+    /// Whether this is a put, a copy, a deletion or the completion of an upload.
+    fn changes_object(&self) -> bool {
+        let names_upload = self.query.iter().any(|(name, _)| *name == "uploadId");
+        match self.method {
+            Method::Put | Method::Delete => self.key.is_some() && !names_upload,
+            Method::Post => names_upload,
+            Method::Get | Method::Head => false,
+        }
+    }
+
     pub fn writes(&self) -> bool {
         !matches!(self.method, Method::Get | Method::Head)
     }
@@ -116,16 +128,24 @@ impl S3Client {
             http: http(&endpoints, args.ca_bundle.as_deref())?,
             http_without_timeout: http_without_timeout(&endpoints, args.ca_bundle.as_deref())?,
             credentials: args.credentials()?,
+            conditions: Vec::new(),
             region: args.region.clone(),
             current: AtomicUsize::new(0),
             endpoints,
         })
     }
 
+    pub fn with_conditions(self, conditions: Vec<(&'static str, String)>) -> Self {
+        Self { conditions, ..self }
+    }
+
     /// Sends a request until a node answers with something other than "try again".
     pub async fn send(&self, mut call: S3Request<'_>) -> Result<Response, Failure> {
         if call.writes() {
             call.headers.push(("amz-sdk-invocation-id", invocation_id()));
+        }
+        if call.changes_object() {
+            call.headers.extend_from_slice(&self.conditions);
         }
         call.headers.sort();
         call.query.sort();

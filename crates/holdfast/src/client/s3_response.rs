@@ -34,8 +34,8 @@ pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_ha
     let code = element(&body, "Code").unwrap_or_else(|| status_code(status).to_owned());
     let message = element(&body, "Message").unwrap_or_default();
     let failure = wrong_clock.unwrap_or_else(|| failure_for(&code, &message, call));
-    // With a 5xx, some nodes may have stored the write.
-    if call.writes() && (may_have_happened || status >= 500) && code != "NotImplemented" {
+    // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
+    if call.writes() && (may_have_happened || status >= 500) && code != "NotImplemented" && status != 412 {
         return failure.changes(Changes::Unknown);
     }
     failure
@@ -177,6 +177,11 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
             format!("bucket {bucket} exists already"),
             "use it, or choose another name",
         ),
+        "InvalidBucketState" => not_strict(bucket),
+        "PreconditionFailed" if call.writes() => Failure::new(
+            format!("{at} exists or has changed, so the condition does not hold"),
+            format!("see its ETag with `holdfast stat {at}`"),
+        ),
         "InvalidBucketName" => Failure::usage(
             format!("{bucket} is not a valid bucket name"),
             "use 3 to 63 of a-z, 0-9, `-` and `.`, beginning and ending with a letter or digit",
@@ -219,6 +224,13 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
             "see the S3 documentation for this error code, and the node's log",
         ),
     }
+}
+
+pub fn not_strict(bucket: &str) -> Failure {
+    Failure::new(
+        format!("bucket {bucket} exists and is not strict, and its mode cannot change"),
+        format!("choose another name, or delete it first with `holdfast rb hf://{bucket}`"),
+    )
 }
 
 fn reason_suffix(message: &str) -> String {

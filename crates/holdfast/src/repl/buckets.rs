@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session};
-use crate::client::bucket::{self, MbArgs, RbArgs};
+use crate::client::bucket::{self, MbArgs, ModeArg, RbArgs};
 use crate::client::list::{self, LsArgs};
 use crate::client::uri::{HfUri, UriError};
 use crate::failure::{Exit, Failure};
@@ -21,6 +21,7 @@ pub async fn list(session: &Session) -> Result<(), Failure> {
 pub async fn make(session: &Session, name: &str) -> Result<(), Failure> {
     let mb = MbArgs {
         uri: uri(name)?,
+        mode: ModeArg::Available,
         s3: session.s3.clone(),
     };
     bucket::make(mb, session.is_json()).await

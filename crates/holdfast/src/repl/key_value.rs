@@ -1,23 +1,31 @@
 //! The shell's commands of a Chord key-value store: `save`, `find`, `remove`.
 //!
-//! **Weak**: `save` first checks whether the key exists, and then writes. If two shells save the
-//! same key at the same moment, both may succeed.
+//! `save` is one conditional write, so of two shells that save one key, one succeeds.
+//!
+//! **Weak**: during an upgrade, or with most homes of the key down, the cluster takes no conditions.
+//! `save` then looks first and writes plainly, and says so.
 
 use std::time::Duration;
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session, name, names};
-use crate::client::rest::{RestClient, list, number, text};
+use crate::client::rest::{Body, RestClient, list, number, text};
 use crate::client::uri::HfUri;
-use crate::failure::{Exit, Failure};
+use crate::failure::{Changes, Exit, Failure};
 
 /// How long to wait for all homes. After that, an ordinary read must do.
 const ALL_HOMES_PATIENCE: Duration = Duration::from_secs(2);
 
 /// More answers than there are homes, so that all are asked.
 const ALL: &str = "255";
+
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// The errors of a cluster that may take a plain write, but no conditional one.
+const WITHOUT_CONDITIONS: [&str; 3] = ["needs_upgrade", "not_implemented", "unavailable"];
 
 /// What all homes know about a key, or, if one of them is down, as many as an ordinary read asks.
 /// `None` if the object or its bucket does not exist.
@@ -42,33 +50,64 @@ pub fn holders(meta: &Value) -> Vec<Value> {
 pub async fn save(session: &Session, key: &str, content: &str) -> Result<Reply, Failure> {
     let uri = session.object(key)?;
     let rest = session.rest()?;
-    if let Some(meta) = exists(&rest, &uri).await? {
-        let nodes = names(&holders(&meta));
-        return Err(Failure::new(
-            format!("{key} exists already, in {nodes}"),
-            format!("print it with: cat {key}; to replace it, delete it first with: remove {key}"),
-        ));
-    }
-    let mut text = String::new();
-    if uri.bucket == DEFAULT_BUCKET && bucket_is_missing(&rest, &uri.bucket).await? {
-        rest.put(&["buckets", &uri.bucket], Vec::new(), "application/json")
-            .await?;
-        text = format!("made bucket {}\n", uri.bucket);
-    }
     let path = ["buckets", &uri.bucket, "objects", &uri.key];
-    let content = content.as_bytes().to_vec();
-    let written = rest.put(&path, content, "text/plain; charset=utf-8").await?;
+    let if_absent = session.rest()?.with_header("if-none-match", "*");
+    let create = || {
+        let body = Body {
+            bytes: content.into(),
+            kind: PLAIN_TEXT,
+        };
+        if_absent.try_write(Method::PUT, &path, &[], Some(body))
+    };
+    let (mut answer, mut text) = (create().await?, String::new());
+    // An earlier release refuses the condition before it looks for the bucket.
+    let may_lack_bucket = answer
+        .as_ref()
+        .is_err_and(|refused| ["no_such_bucket", "not_implemented"].contains(&refused.code.as_str()));
+    if may_lack_bucket && uri.bucket == DEFAULT_BUCKET {
+        let made = rest
+            .put(&["buckets", &uri.bucket], Vec::new(), "application/json")
+            .await?;
+        if made["created_now"] == true {
+            text = format!("made bucket {}\n", uri.bucket);
+        }
+        answer = create().await?;
+    }
+    let is_exclusive = answer.is_ok();
+    let written = match answer {
+        Ok(written) => written,
+        Err(refused) if refused.code == "precondition_failed" => {
+            return Err(exists_already(key, exists(&rest, &uri).await.ok().flatten()));
+        }
+        Err(refused)
+            if WITHOUT_CONDITIONS.contains(&refused.code.as_str())
+                && matches!(refused.failure.changes, Changes::None) =>
+        {
+            match exists(&rest, &uri).await? {
+                None => rest.put(&path, content.into(), PLAIN_TEXT).await?,
+                meta => return Err(exists_already(key, meta)),
+            }
+        }
+        Err(refused) => return Err(refused.failure),
+    };
     text.push_str(&format!("saved in {}", names(&written_in(&written))));
     text.push_str(&left_out(&written));
+    if !is_exclusive {
+        text.push_str("; the cluster could not rule out another save of this key");
+    }
     let value = json!({
         "saved": key, "bucket": uri.bucket, "node": written["node"], "in": written_in(&written), "pending": written["pending"],
+        "exclusive": is_exclusive,
     });
     Ok(Reply { text, value })
 }
 
-async fn bucket_is_missing(rest: &RestClient, bucket: &str) -> Result<bool, Failure> {
-    let found = rest.get_optional("no_such_bucket", &["buckets", bucket], &[]).await?;
-    Ok(found.is_none())
+fn exists_already(key: &str, meta: Option<Value>) -> Failure {
+    let place = meta.map(|meta| format!(", in {}", names(&holders(&meta))));
+    Failure::new(
+        format!("{key} exists already{}", place.unwrap_or_default()),
+        format!("print it with: cat {key}; to replace it, delete it first with: remove {key}"),
+    )
 }
 
 pub async fn find(session: &Session, key: &str) -> Result<Reply, Failure> {
@@ -172,26 +211,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn saving_makes_the_default_bucket_and_names_the_nodes() {
-        let missing = json!({"status": "failure", "error": "no_such_bucket", "message": "there is no bucket shell"});
+    async fn saving_is_one_conditional_write_and_names_the_nodes() {
         let written = json!({"status": "success", "node": node("node-1"),
             "replicas_written": [node("node-1")], "hinted": [{"for": node("node-2"), "at": node("node-4")}],
             "pending": [node("node-3")], "down": [node("node-2")]});
-        let server = mock_node::MockNode::start(vec![
-            ("/v1/buckets/shell/meta/a%2Fb", 404, missing.clone()),
-            ("PUT /v1/buckets/shell ", 201, json!({"status": "success"})),
-            ("/v1/buckets/shell/objects/a%2Fb", 201, written),
-            ("/v1/buckets/shell ", 404, missing),
-        ])
-        .await;
+        let server = mock_node::MockNode::start(vec![("/v1/buckets/shell/objects/a%2Fb", 201, written)]).await;
         let session = mock_node::session(Some(&server));
         let said = save(&session, "a/b", "a text").await.expect("saved");
         assert_eq!(
             said.text,
-            "made bucket shell\nsaved in node-1, node-4; still on its way to node-3; down, and told later: node-2"
+            "saved in node-1, node-4; still on its way to node-3; down, and told later: node-2"
         );
         let asked = server.requests();
         let put = asked.last().expect("asked");
+        assert!(asked.len() == 1 && put.contains("if-none-match: *"), "{asked:?}");
         assert!(
             put.starts_with("PUT /v1/buckets/shell/objects/a%2Fb ") && put.ends_with("\r\n\r\na text"),
             "{put}"
@@ -202,6 +235,7 @@ mod tests {
     async fn a_key_that_exists_is_not_saved_over() {
         let away = json!({"status": "failure", "error": "unavailable", "message": "a home is away"});
         let server = mock_node::MockNode::start(vec![
+            ("PUT ", 412, json!({"error": "precondition_failed"})),
             ("/v1/buckets/shell/meta/k?r=255", 503, away),
             ("/v1/buckets/shell/meta/k", 200, meta(true)),
         ])
@@ -210,10 +244,25 @@ mod tests {
         let failure = save(&session, "k", "v").await.expect_err("refused");
         assert_eq!(failure.what, "k exists already, in node-3");
         let asked = server.requests();
-        assert!(
-            asked.len() == 2 && asked.iter().all(|request| request.starts_with("GET ")),
-            "{asked:?}"
-        );
+        assert_eq!(asked.iter().filter(|request| request.starts_with("PUT ")).count(), 1);
+    }
+
+    #[tokio::test]
+    async fn saving_writes_plainly_only_if_the_condition_surely_had_no_effect() {
+        for (code, state_changed, plain_writes) in [("needs_upgrade", json!(false), 1), ("unavailable", Value::Null, 0)]
+        {
+            let refusal = json!({"error": code, "state_changed": state_changed});
+            let server = mock_node::MockNode::start(vec![("PUT ", 503, refusal), ("/meta/k", 404, meta(false))]).await;
+            save(&mock_node::session(Some(&server)), "k", "v")
+                .await
+                .expect_err("the mock refuses all writes");
+            let is_plain = |request: &&String| request.starts_with("PUT ") && !request.contains("if-none-match");
+            assert_eq!(
+                server.requests().iter().filter(is_plain).count(),
+                plain_writes,
+                "{code}"
+            );
+        }
     }
 
     #[tokio::test]

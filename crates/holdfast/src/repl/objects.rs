@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::key_value::{exists, holders};
 use super::session::{Reply, Session, name, names};
+use crate::client::conditions::ConditionArgs;
 use crate::client::copy::{self, CpArgs};
 use crate::client::direct::DirectArgs;
 use crate::client::list::{self, LsArgs};
@@ -64,6 +65,7 @@ async fn copy(session: &Session, from: PathOrUri, to: PathOrUri) -> Result<(), F
         recursive: false,
         parallel: PARALLEL,
         content_type: None,
+        conditions: ConditionArgs::default(),
         quiet: false,
         direct: DirectArgs {
             via_one_node: false,
@@ -132,6 +134,7 @@ pub async fn remove(session: &Session, keys: &[&str]) -> Result<(), Failure> {
         uris: places?,
         recursive: false,
         prefix: false,
+        if_match: None,
         quiet: false,
         s3: session.s3.clone(),
     };

@@ -32,6 +32,7 @@ const TOLD = {
   hint_delivered: (e) => ["hints", "good", ["brought ", object(e), " to ", node(e.for)]],
   repaired: (e) => ["repair", "good", ["repaired ", object(e), " on ", nodes(e.nodes)]],
   mended: (e) => ["repair", "good", ["repaired a damaged copy of ", object(e)]],
+  register_damaged: (e) => ["repair", "watch", ["found its votes on ", object(e), " damaged, and copies them from other nodes"]],
   copies_lost: (e) => ["repair", "alarm", ["found ", object(e), " damaged here and on ", nodes(e.nodes), ": a write may be lost"]],
   repair_begun: () => ["repair", "watch", ["started a repair"]],
   repair_ended: (e) => ["repair", e.unhealed ? "alarm" : "good",

@@ -39,11 +39,11 @@ export async function show(main, { query, signal }) {
       done: load,
     }));
     put(list, h("div", { class: "sheet" }, table("Buckets",
-      [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent versions", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
+      [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
       buckets.map((one) => [
         h("a", { href: paths.bucket(one.name) }, one.name), ...figures.get(one.name),
         h("span", { title: `A write needs ${one.w} copies on disk, a read asks ${one.r}` }, `${one.n} (w ${one.w}, r ${one.r})`),
-        one.conflict === "siblings" ? "all are kept" : "newest wins", when(one.created),
+        one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", when(one.created),
         h("button", { type: "button", class: "plain", "aria-label": `Delete ${one.name}`, on: { click: () => remove(one) } }, "Delete"),
       ]))));
     // Counting asks many nodes, so the page is shown first.
@@ -71,14 +71,17 @@ function newBucket(done, signal) {
   };
   on("view", offer, signal);
   offer();
-  const conflict = choice([["newest", "the newest wins"], ["siblings", "keep all, I decide"]], "newest");
+  const conflict = choice([["newest", "the newest wins"], ["siblings", "keep all, I decide"], ["strict", "strict: one after the other"]], "newest");
+  const strictNote = h("p", { class: "dim", hidden: true }, "Every read sees the latest write. A key can be neither read nor written while most of its copies are down. This cannot be changed later.");
+  conflict.addEventListener("change", () => { strictNote.hidden = conflict.value !== "strict"; });
   const wrong = h("div");
   const form = h("form", { class: "sheet stack new", on: { submit: async (event) => {
     event.preventDefault();
     const copies = Number(n.value);
     const majority = Math.floor(copies / 2) + 1;
+    const concurrency = conflict.value === "strict" ? { mode: "strict" } : { conflict: conflict.value };
     try {
-      const { warning } = await send("POST", "/v1/buckets", { name: name.value, n: copies, r: majority, w: majority, conflict: conflict.value });
+      const { warning } = await send("POST", "/v1/buckets", { name: name.value, n: copies, r: majority, w: majority, ...concurrency });
       say(`Created the bucket ${name.value}. ${warning ?? ""}`);
       name.value = "";
       form.hidden = true;
@@ -91,6 +94,6 @@ function newBucket(done, signal) {
     h("label", { class: "field grow" }, "Name", name),
     h("label", { class: "field" }, "Copies", n),
     h("label", { class: "field" }, "Concurrent writes", conflict),
-    h("button", { type: "submit", class: "main low" }, "Create")), wrong);
+    h("button", { type: "submit", class: "main low" }, "Create")), strictNote, wrong);
   return form;
 }

@@ -22,6 +22,22 @@ async function shortText(name, key, one, signal) {
   return one.size <= DIFF_MAX && await isText(name, key, one, options) ? readText(name, key, one, options) : null;
 }
 
+/** Writes an object unless its key is taken. Returns whether it was written. */
+async function putIfAbsent(name, key, body, type) {
+  const write = (condition) => ask("PUT", at(name, "objects", key), { body, headers: { "Content-Type": type || "application/octet-stream", ...condition } });
+  try {
+    await write({ "If-None-Match": "*" });
+  } catch (problem) {
+    if (problem.status === 412) return false;
+    if (!["needs_upgrade", "unavailable"].includes(problem.error) || problem.stateChanged !== false) throw problem;
+    // The cluster takes no conditions now, so a look must do. The object would be the first in the listing.
+    const { objects } = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`, { prefix: key });
+    if (objects[0]?.key === key) return false;
+    await write({});
+  }
+  return true;
+}
+
 export async function show(main, { name, query, signal }) {
   const key = query.get("key") || "";
   const known = await get(at(name, "meta", key), {}, signal);
@@ -70,14 +86,12 @@ export async function show(main, { name, query, signal }) {
   };
   const keepAll = attempt(async () => {
     const names = [];
-    for (let number = 1; names.length < values.length; number++) {
-      // An object of this name would be the first in the listing.
-      const prefix = numbered(key, number);
-      const { objects } = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`, { prefix });
-      if (objects[0]?.key !== prefix) names.push(prefix);
-    }
-    for (const [index, one] of values.entries()) {
-      await ask("PUT", at(name, "objects", names[index]), { body: await bodyOf(one), headers: { "Content-Type": one.headers["content-type"] || "application/octet-stream" } });
+    let number = 0;
+    for (const one of values) {
+      const body = await bodyOf(one);
+      do number += 1;
+      while (!await putIfAbsent(name, numbered(key, number), body, one.headers["content-type"]));
+      names.push(numbered(key, number));
     }
     await ask("DELETE", at(name, "objects", key), { headers: { "Holdfast-Context": known.context } });
     say(`Replaced ${key} with ${names.join(", ")}.`);
@@ -118,6 +132,7 @@ const named = (one) => (one.kind === "deleted" ? `the deletion of ${when(one.mod
 
 /** The node that coordinated the write. */
 function writer(actor) {
+  if (actor === "round") return "a conditional write";
   const one = live.view?.members.find((known) => known.facts?.actor === actor);
   return one ? h("a", { href: paths.node(one.name) }, one.name) : h("code", {}, actor);
 }

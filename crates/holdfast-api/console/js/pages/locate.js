@@ -96,4 +96,4 @@ function place_(node, place, found, known) {
 }
 
 /** A component of a version vector. */
-const tick = ({ actor, tick: last }) => `${actor.slice(0, 6)}…:${last.slice(-8)}`;
+const tick = ({ actor, tick: last }) => `${actor === "round" ? actor : `${actor.slice(0, 6)}…`}:${last.slice(-8)}`;

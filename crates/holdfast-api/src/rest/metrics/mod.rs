@@ -2,6 +2,7 @@
 //!
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
+mod orphans;
 mod page;
 mod process;
 
@@ -13,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use holdfast_core::member::facts::Trust;
 use holdfast_core::member::state::MemberState;
+use holdfast_core::node::RoundStats;
 use holdfast_core::repair::RepairReport;
 use holdfast_node::client::ClusterClient;
 use http::header::CONTENT_TYPE;
@@ -23,6 +25,7 @@ use crate::authentication::Caller;
 use crate::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
 use crate::serve::{metrics_page, request_stats};
 use crate::server::{ClusterView, MemberStatus};
+pub(super) use orphans::OrphanGauge;
 use page::MetricsPage;
 
 /// Buckets that are not counted by then are left out. Prometheus gives a scrape 10 s by default.
@@ -52,6 +55,10 @@ pub(super) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     write_load(&mut page, &view);
     let repair = app.backend.server.node().map(|node| node.repair_report());
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
+    if let Some(node) = app.backend.server.node() {
+        write_rounds(&mut page, node.rounds());
+        app.orphans.write(&mut page, node);
+    }
     process::write(&mut page);
     // Strangers must neither learn the names of buckets nor make the whole cluster count.
     if caller.is_some() {
@@ -174,6 +181,24 @@ fn write_load(page: &mut MetricsPage, view: &ClusterView) {
         "holdfast_overload_refused",
         "Requests refused because of overload, since the start.",
         load.refused,
+    );
+}
+
+fn write_rounds(page: &mut MetricsPage, rounds: RoundStats) {
+    page.single(
+        "holdfast_rounds_chosen_total",
+        "Rounds of this node that decided conditional or strict writes.",
+        rounds.chosen,
+    );
+    page.single(
+        "holdfast_rounds_outbid_total",
+        "Rounds of this node that lost to another node's and began again.",
+        rounds.outbid,
+    );
+    page.single(
+        "holdfast_rounds_unfinished",
+        "Keys for which this node has voted and waits for the outcome.",
+        rounds.unfinished,
     );
 }
 

@@ -2,6 +2,7 @@
 
 pub mod access;
 mod broken;
+mod conditions;
 mod objects;
 mod watching;
 

@@ -1,0 +1,147 @@
+//! Orphans: objects of a deleted bucket, taken by nodes that had not heard of the deletion (rule B5).
+//!
+//! **Invariant.** Recovery replaces nothing, and removes an orphan only after its copy is written.
+//!
+//! **Weak**: recovery is a copy, so it takes objects of up to 5 GiB.
+
+use std::sync::Arc;
+
+use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::condition::WriteCondition;
+use holdfast_core::ids::BucketId;
+use holdfast_core::registry::{N_DEFAULT, bucket_id, default_shards};
+use holdfast_core::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
+use holdfast_s3::names::check_key;
+use holdfast_s3::operation::objects::CopyChanges;
+
+use super::copy::SourceObject;
+use super::{Backend, BackendResult, FoundObject, ObjectRef, OperationError, WriteOptions};
+use crate::dots::dot_text;
+
+impl Backend {
+    /// The deleted bucket with this id. Its name is empty if that is no longer known. Its reads ask
+    /// all homes, because the homes that the deletion asked did not have the orphans.
+    pub async fn deleted_bucket(&self, id: BucketId) -> BackendResult<Option<Bucket>> {
+        let registry = self.client.registry();
+        let mut bucket = match registry.bucket_by_id(id) {
+            Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
+            None if registry.is_past(id) => {
+                let had_id = |bucket: &&Arc<Bucket>| {
+                    (0..bucket.deletions).any(|deletions| bucket_id(&bucket.name, deletions) == id)
+                };
+                let name = registry.buckets().find(had_id).map(|bucket| bucket.name.clone());
+                let size = self.client.cluster_size().await?;
+                past_bucket(
+                    id,
+                    name.unwrap_or_default(),
+                    default_shards(size.members, size.partitions),
+                )
+            }
+            _ => return Ok(None),
+        };
+        (bucket.settings.r, bucket.settings.sloppy) = (bucket.settings.n, false);
+        Ok(Some(bucket))
+    }
+}
+
+/// A bucket whose row a later one of its name has replaced. Homes assume the defaults for it.
+const fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
+    Bucket {
+        name,
+        settings: BucketSettings {
+            id,
+            version: 1,
+            shards,
+            n: N_DEFAULT,
+            r: N_DEFAULT,
+            w: N_DEFAULT,
+            sloppy: false,
+            strict: false,
+        },
+        owner: String::new(),
+        created_ms: 0,
+        conflict: Conflict::Newest,
+        state: BucketState::Deleted,
+        deletions: 0,
+    }
+}
+
+impl ObjectRef<'_> {
+    /// Moves this orphan into a bucket, and returns its keys there. The newest version keeps the
+    /// key, and each sibling gets its dot appended.
+    pub async fn recover_orphan(self, into: &Bucket) -> BackendResult<Vec<String>> {
+        let got = self.orphan(WantedBodies::All).await?;
+        let mut keys = Vec::new();
+        for version in got.record.versions().iter().rev() {
+            if version.content.is_deletion() {
+                continue;
+            }
+            let key = if keys.is_empty() {
+                self.key.to_owned()
+            } else {
+                format!("{}.{}", self.key, dot_text(version.dot))
+            };
+            check_key(&key).map_err(OperationError::Invalid)?;
+            let source = SourceObject {
+                backend: self.backend,
+                bucket: Arc::new(self.bucket.clone()),
+                key: self.key,
+                found: FoundObject::new(&got, version),
+            };
+            self.backend.object(into, &key).copy_unless_taken(&source).await?;
+            keys.push(key);
+        }
+        self.delete_seen(&got).await?;
+        Ok(keys)
+    }
+
+    /// Deletes this orphan for good.
+    pub async fn discard_orphan(self) -> BackendResult<()> {
+        self.delete_seen(&self.orphan(WantedBodies::None).await?).await
+    }
+
+    async fn orphan(self, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        let got = self.record(None, bodies).await?;
+        if got.record.visible().is_none() {
+            return Err(OperationError::NoSuchKey(self.key.to_owned()));
+        }
+        Ok(got)
+    }
+
+    async fn copy_unless_taken(self, source: &SourceObject<'_>) -> BackendResult<()> {
+        let condition = WriteCondition {
+            shows_siblings: self.bucket.conflict == Conflict::Siblings,
+            ..WriteCondition::absent()
+        };
+        let options = WriteOptions {
+            condition: Some(Box::new(condition)),
+            ..self.write_options("", "recover", None)
+        };
+        let unchanged = CopyChanges {
+            headers: Vec::new(),
+            replaces_headers: false,
+            algorithm: None,
+        };
+        let result = self.copy_version(source, unchanged, options).await;
+        // An earlier recovery may have ended between its copy and its deletion.
+        if let Err(OperationError::Write(WriteError {
+            fault: WriteFault::Unmet(_),
+            ..
+        })) = &result
+            && let Ok(there) = self.get(WantedBodies::None).await
+            && there.version.content.etag == source.found.version.content.etag
+        {
+            return Ok(());
+        }
+        result.map(drop)
+    }
+
+    async fn delete_seen(self, got: &GetOutcome) -> BackendResult<()> {
+        let options = WriteOptions {
+            context: Some(got.record.context().clone()),
+            wait_all: true,
+            ..self.write_options("", "delete", None)
+        };
+        self.delete(options).await.map(drop)
+    }
+}
