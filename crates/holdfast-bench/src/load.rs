@@ -4,7 +4,7 @@ use crate::histogram::Histogram;
 use crate::s3::{BenchClient, RequestBody, RequestFailure};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 pub const SMALL_BYTES: usize = 4 * 1024;
 pub const MEDIUM_BYTES: usize = 1024 * 1024;
@@ -15,6 +15,10 @@ pub const PARTS: u32 = 8;
 /// once.
 const SMALL_BODIES: u64 = 64;
 const MEDIUM_BODIES: u64 = 8;
+/// Puts that race for each key.
+pub const RACERS: u64 = 16;
+const SAME_KEY: &str = "same";
+const IF_ABSENT: (&str, &str) = ("if-none-match", "*");
 
 /// What the clients do in one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +33,15 @@ pub enum Work {
     GetMedium,
     PutParts,
     GetParts,
+    PutNew,
+    PutIfAbsent,
+    /// All clients put the same body under one key.
+    PutSame,
+    /// The same with `If-Match`, which always holds because the body stays the same.
+    PutIfMatch,
+    /// `If-None-Match`, with [`RACERS`] puts for each key. A refusal counts as an operation.
+    PutRace,
+    GetSame,
 }
 
 /// A step ends at the first limit that it reaches.
@@ -47,6 +60,9 @@ pub struct TestObjects {
     next_new_small: Cell<u64>,
     medium_stored: Cell<u64>,
     parts_stored: Cell<u64>,
+    same_etag: RefCell<String>,
+    /// Keeps new keys apart from those of earlier runs.
+    began_ms: u128,
 }
 
 impl TestObjects {
@@ -63,7 +79,18 @@ impl TestObjects {
             next_new_small: Cell::new(loaded),
             medium_stored: Cell::new(0),
             parts_stored: Cell::new(0),
+            same_etag: RefCell::default(),
+            began_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis(),
         }
+    }
+
+    /// Stores the one object that all clients of this work share, if there is one.
+    pub async fn prepare(&self, work: Work, client: &mut BenchClient) -> Result<(), RequestFailure> {
+        if matches!(work, Work::PutIfMatch | Work::GetSame) {
+            let etag = client.put_if(SAME_KEY, &self.small[0], None, &[200]).await?;
+            self.same_etag.replace(etag.unwrap_or_default());
+        }
+        Ok(())
     }
 
     /// Whether there are objects that this work can read.
@@ -72,7 +99,7 @@ impl TestObjects {
             Work::GetMedium => self.medium_stored.get() > 0,
             Work::GetParts => self.parts_stored.get() > 0,
             Work::GetSmall | Work::ListPage => self.loaded > 0,
-            Work::Load | Work::PutSmall | Work::PutMedium | Work::PutParts => true,
+            _ => true,
         }
     }
 }
@@ -177,7 +204,27 @@ async fn perform(
     chooser: &mut Chooser,
     objects: &TestObjects,
 ) -> Result<u64, RequestFailure> {
+    let new_key = |number: u64| format!("new/{}/{work:?}/{:016x}", objects.began_ms, mix(number));
+    let (body, sent) = (&objects.small[0], |_| SMALL_BYTES as u64);
     match work {
+        Work::PutNew => client.put(&new_key(index), body).await,
+        Work::PutIfAbsent => client
+            .put_if(&new_key(index), body, Some(IF_ABSENT), &[200])
+            .await
+            .map(sent),
+        Work::PutSame => client.put(SAME_KEY, body).await,
+        Work::PutIfMatch => {
+            let etag = objects.same_etag.borrow().clone();
+            client
+                .put_if(SAME_KEY, body, Some(("if-match", &etag)), &[200])
+                .await
+                .map(sent)
+        }
+        Work::PutRace => client
+            .put_if(&new_key(index / RACERS), body, Some(IF_ABSENT), &[200, 412])
+            .await
+            .map(sent),
+        Work::GetSame => client.get(SAME_KEY, SMALL_BYTES as u64).await,
         Work::Load => client.put(&small_key(index), chooser.pick(&objects.small)).await,
         Work::PutSmall => {
             let replaces = objects.loaded > 0 && chooser.below(2) == 0;

@@ -42,6 +42,9 @@ pub struct BenchOptions {
     /// Run only this step; may be repeated. `load` loads the keys
     #[arg(long = "step", value_name = "NAME")]
     pub steps: Vec<String>,
+    /// Clients of every step, instead of the step's own number
+    #[arg(long)]
+    pub clients: Option<std::num::NonZeroUsize>,
     /// Also write the results to FILE as JSON
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,

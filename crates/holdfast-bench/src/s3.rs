@@ -88,9 +88,21 @@ impl BenchClient {
     }
 
     pub async fn put(&mut self, key: &str, body: &RequestBody) -> Result<u64, RequestFailure> {
-        let response = self.request("PUT", key, "", Some(body), 512).await?;
-        if response.status == 200 {
-            Ok(body.bytes.len() as u64)
+        self.put_if(key, body, None, &[200]).await?;
+        Ok(body.bytes.len() as u64)
+    }
+
+    /// Puts with the header of a condition, and expects one of `statuses`. Returns the ETag.
+    pub async fn put_if(
+        &mut self,
+        key: &str,
+        body: &RequestBody,
+        condition: Option<(&str, &str)>,
+        statuses: &[u16],
+    ) -> Result<Option<String>, RequestFailure> {
+        let response = self.request_with("PUT", key, "", condition, Some(body), 512).await?;
+        if statuses.contains(&response.status) {
+            Ok(response.etag)
         } else {
             Err(refused("PUT", &response))
         }
@@ -168,6 +180,18 @@ impl BenchClient {
         body: Option<&RequestBody>,
         keep_bytes_max: usize,
     ) -> Result<HttpResponse, RequestFailure> {
+        self.request_with(method, key, query, None, body, keep_bytes_max).await
+    }
+
+    async fn request_with(
+        &mut self,
+        method: &str,
+        key: &str,
+        query: &str,
+        extra_header: Option<(&str, &str)>,
+        body: Option<&RequestBody>,
+        keep_bytes_max: usize,
+    ) -> Result<HttpResponse, RequestFailure> {
         const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         let path = if key.is_empty() {
             format!("/{}", self.bucket)
@@ -181,7 +205,7 @@ impl BenchClient {
             path: &path,
             query,
             payload_sha256,
-            extra_header: None,
+            extra_header,
         };
         let signature = self.signer.sign(&unsigned, SystemTime::now());
         self.head.clear();
@@ -192,6 +216,9 @@ impl BenchClient {
              x-amz-content-sha256: {payload_sha256}\r\nAuthorization: {}\r\n",
             self.address, signature.date, signature.authorization,
         );
+        if let Some((name, value)) = extra_header {
+            let _ = write!(self.head, "{name}: {value}\r\n");
+        }
         if body.is_some() || method != "GET" {
             let _ = write!(
                 self.head,

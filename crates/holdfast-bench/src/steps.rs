@@ -74,6 +74,25 @@ const STEPS: &[Step] = &[
     },
 ];
 
+/// Steps of `bench/conditional.py`. They run only if `--step` names them.
+const EXTRA_STEPS: &[Step] = &[
+    extra("put-new", Work::PutNew),
+    extra("put-if-absent", Work::PutIfAbsent),
+    extra("put-same", Work::PutSame),
+    extra("put-if-match", Work::PutIfMatch),
+    extra("put-race", Work::PutRace),
+    extra("get-same", Work::GetSame),
+];
+
+const fn extra(name: &'static str, work: Work) -> Step {
+    Step {
+        name,
+        work,
+        clients: load::RACERS as usize,
+        counted_bytes: 0,
+    }
+}
+
 /// Why a run failed.
 #[derive(Debug)]
 pub enum RunFailure {
@@ -91,7 +110,7 @@ impl fmt::Display for RunFailure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnknownStep(name) => {
-                let names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
+                let names: Vec<_> = STEPS.iter().chain(EXTRA_STEPS).map(|step| step.name).collect();
                 write!(out, "there is no step `{name}`; the steps are {}", names.join(", "))
             }
             Self::Setup(RequestFailure(what)) => write!(out, "cannot prepare the run: {what}"),
@@ -115,7 +134,7 @@ pub async fn run(options: BenchOptions) -> Result<(), RunFailure> {
     if let Some(unknown) = options
         .steps
         .iter()
-        .find(|name| STEPS.iter().all(|step| step.name != *name))
+        .find(|name| STEPS.iter().chain(EXTRA_STEPS).all(|step| step.name != *name))
     {
         return Err(RunFailure::UnknownStep(unknown.clone()));
     }
@@ -131,6 +150,7 @@ pub async fn run(options: BenchOptions) -> Result<(), RunFailure> {
     let mut failure = None;
     for step in STEPS
         .iter()
+        .chain(EXTRA_STEPS.iter().filter(|_| !options.steps.is_empty()))
         .filter(|step| options.wants(step.name) && objects.can_serve(step.work))
     {
         let result = one_step(&options, step, &objects).await?;
@@ -169,7 +189,12 @@ fn clients(options: &BenchOptions, count: usize) -> Result<Vec<BenchClient>, Run
 }
 
 async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>) -> Result<StepReport, RunFailure> {
-    let mut clients = clients(options, step.clients)?;
+    let count = options.clients.map_or(step.clients, usize::from);
+    let mut clients = clients(options, count)?;
+    objects
+        .prepare(step.work, &mut clients[0])
+        .await
+        .map_err(RunFailure::Setup)?;
     for client in &mut clients {
         client.connect().await.map_err(RunFailure::Setup)?;
     }
@@ -198,13 +223,7 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
         after: procfs::usage(&options.pids),
     };
     let spent = (!options.pids.is_empty()).then_some(&spent);
-    Ok(StepReport::new(
-        step.name,
-        step.clients,
-        &measured,
-        spent,
-        generator_cpu_s,
-    ))
+    Ok(StepReport::new(step.name, count, &measured, spent, generator_cpu_s))
 }
 
 async fn measure_idle(options: &BenchOptions) -> IdleReport {
