@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
@@ -14,7 +15,9 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 import harness  # First, because it clears the environment that the libraries read.
 
 import backups
+import concurrent_writers
 import datasets
+import elasticsearch_rules
 import files
 import nodes
 import page
@@ -39,6 +42,11 @@ JOBS: dict[str, Callable[[Settings], None]] = {
     "PyIceberg": datasets.pyiceberg,
     "Zarr": datasets.zarr,
     "GDAL": datasets.gdal,
+    "Delta Lake": concurrent_writers.delta_lake,
+    "Lance": concurrent_writers.lance,
+    "obstore": concurrent_writers.obstore,
+    "OpenTofu": concurrent_writers.opentofu,
+    "Elasticsearch": elasticsearch_rules.job,
 }
 NODE_PORTS = [int(url.rsplit(":", 1)[1]) for url in harness.S3_ENDPOINTS]
 # Each node takes ten ports.
@@ -52,17 +60,21 @@ def use_only_the_page() -> None:
     for name in [name for name in os.environ if name.startswith(prefixes)]:
         del os.environ[name]
     os.environ.update(pair.split("=", 1) for pair in Settings("Keys", PORT).text.split()[1:])
-    # The harness turns off instance metadata for the AWS SDKs. GDAL would ask for it if the keys
-    # were missing, so its address is the gateway's.
-    os.environ["CPL_AWS_EC2_API_ROOT_URL"] = f"http://127.0.0.1:{PORT + 1}"
+    # The harness turns off instance metadata for the AWS SDKs. GDAL and Rust's object_store would
+    # ask for it if the keys were missing, so its address is the gateway's.
+    for name in ("CPL_AWS_EC2_API_ROOT_URL", "AWS_METADATA_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT"):
+        os.environ[name] = f"http://127.0.0.1:{PORT + 1}"
+    # Terraform and its forks must not look for updates.
+    os.environ["CHECKPOINT_DISABLE"] = "1"
 
 
-def gateway_command() -> str:
+def gateway(port: int) -> AbstractContextManager[None]:
     seeds = ",".join(f"127.0.0.1:{port + 2}" for port in NODE_PORTS[:2])
     command = page.code_under("One endpoint").removeprefix("holdfast")
     command = command.replace("a.example.org,b.example.org", seeds)
     command = command.replace("/etc/holdfast", f'"{nodes.DATA}/node-0/data"')
-    return f'"{nodes.BINARY}"{command} --s3-bind 127.0.0.1:{PORT} --rest-bind 127.0.0.1:{PORT + 1}'
+    command = f'"{nodes.BINARY}"{command} --s3-bind 127.0.0.1:{port} --rest-bind 127.0.0.1:{port + 1}'
+    return running(f"gateway-{port}", command, lambda: answers(f"http://127.0.0.1:{port + 1}/health/ready"))
 
 
 chosen = sys.argv[1:] or list(JOBS)
@@ -73,7 +85,7 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 os.chdir(harness.WORK)
 use_only_the_page()
 
-with running("gateway", gateway_command(), lambda: answers(f"http://127.0.0.1:{PORT + 1}/health/ready")):
+with gateway(PORT), gateway(PORT + 10):
     s3 = harness.s3_client(f"http://127.0.0.1:{PORT}", retries={"mode": "standard"})
     for heading in chosen:
         with check(heading):
@@ -83,12 +95,7 @@ with running("gateway", gateway_command(), lambda: answers(f"http://127.0.0.1:{P
             JOBS[heading](settings)
 
     s3.create_bucket(Bucket="page")
-    etag = s3.put_object(Bucket="page", Key="before", Body=b"before")["ETag"]
-    with check("conditional writes are refused, as the page says"):
-        for condition in ({"IfNoneMatch": "*"}, {"IfMatch": etag}):
-            refusal = harness.error_of(s3.put_object, Bucket="page", Key="before", **condition)
-            assert refusal == ("NotImplemented", 501), refusal
-
+    s3.put_object(Bucket="page", Key="before", Body=b"before")
     with check("the gateway reads and writes after its first node is killed"):
         nodes.kill(0)
         s3.put_object(Bucket="page", Key="after", Body=b"after")

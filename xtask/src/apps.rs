@@ -7,27 +7,35 @@ use crate::cluster::Cluster;
 use crate::process::{self, command, option_value, option_values};
 use crate::setup;
 use crate::step::{Outcome, StepFailure};
+use std::path::PathBuf;
 
-const PACKAGES: &[&str] = &[
-    "barman-cli-cloud",
-    "docker-registry",
-    "duplicity",
-    "pgbackrest",
-    "postgresql",
-    "python3-boto3",
-    "python3-venv",
-    "rclone",
-    "restic",
-    "s3backer",
-    "s3fs",
+/// The Debian packages that each application needs.
+const PACKAGES: &[(&str, &[&str])] = &[
+    ("restic", &["restic"]),
+    ("duplicity", &["duplicity", "python3-boto3"]),
+    ("pgBackRest", &["pgbackrest", "postgresql"]),
+    ("Barman", &["barman-cli-cloud", "postgresql", "python3-boto3"]),
+    ("rclone", &["rclone"]),
+    ("s3fs-fuse", &["s3fs"]),
+    ("s3backer", &["s3backer", "fuse3"]),
+    ("Docker registry", &["docker-registry"]),
 ];
+/// Debian has no OpenTofu, so it comes from conda-forge.
+const OPENTOFU: &str = "opentofu=1.11.5";
 const NODES: u16 = 3;
 const SCRIPT_S_MAX: u32 = 900;
 
 pub fn run(arguments: &[String]) -> Outcome {
     let root = process::workspace_root();
-    let missing: Vec<&str> = PACKAGES.iter().copied().filter(|name| !is_installed(name)).collect();
+    let only = option_values(arguments, "--only");
+    let is_chosen = |application: &str| only.is_empty() || only.contains(&application);
+    let chosen = PACKAGES.iter().filter(|(application, _)| is_chosen(application));
+    let needed = chosen
+        .flat_map(|(_, packages)| packages.iter().copied())
+        .chain(["python3-venv"]);
+    let missing: Vec<&str> = needed.filter(|name| !is_installed(name)).collect();
     setup::install_packages(&missing)?;
+    let opentofu = is_chosen("OpenTofu").then(opentofu).transpose()?;
     let environment = process::target_dir().join("apps/venv");
     setup::python_environment(&environment, "tests/apps/requirements.txt")?;
     let binary = match option_value(arguments, "--binary") {
@@ -35,7 +43,7 @@ pub fn run(arguments: &[String]) -> Outcome {
         None => build::program("holdfast", CHECKED)?,
     };
     let dir = process::target_dir().join("apps/run");
-    // pgBackRest needs TLS. The script starts a gateway without TLS for the other applications.
+    // pgBackRest needs TLS. The script starts gateways without TLS for the other applications.
     let cluster = Cluster::start(&binary, &dir, NODES, &["--tls".to_owned()])?;
     let work = dir.join("files");
     std::fs::create_dir_all(&work).map_err(StepFailure::because("cannot make a directory to work in"))?;
@@ -45,7 +53,8 @@ pub fn run(arguments: &[String]) -> Outcome {
         .arg(environment.join("bin/python"))
         .arg("-B")
         .arg(root.join("tests/apps/test_apps.py"))
-        .args(option_values(arguments, "--only"))
+        .args(&only)
+        .envs(opentofu.map(|program| ("OPENTOFU_BIN", program)))
         .envs(&cluster.environment)
         .env("HOLDFAST_BIN", &binary)
         .env("HOLDFAST_DATA", cluster.data())
@@ -54,6 +63,33 @@ pub fn run(arguments: &[String]) -> Outcome {
         .map_err(|failure| StepFailure::new(failure.to_string(), format!("data and logs: {}", dir.display())))?;
     drop(cluster);
     std::fs::remove_dir_all(&dir).map_err(StepFailure::because(format!("cannot remove {}", dir.display())))
+}
+
+/// The machine's own OpenTofu, or one that is installed below `target/`.
+fn opentofu() -> Outcome<PathBuf> {
+    if process::answers("tofu", &["-help"]) {
+        return Ok("tofu".into());
+    }
+    let prefix = process::target_dir().join("apps/opentofu");
+    let program = prefix.join("bin/tofu");
+    if !program.exists() {
+        let create = [
+            "create",
+            "-qy",
+            "--override-channels",
+            "-c",
+            "conda-forge",
+            OPENTOFU,
+            "-p",
+        ];
+        process::run(command("micromamba").args(create).arg(&prefix)).map_err(|failure| {
+            StepFailure::new(
+                failure.to_string(),
+                "install micromamba, or OpenTofu 1.10 or later as `tofu`",
+            )
+        })?;
+    }
+    Ok(program)
 }
 
 fn is_installed(package: &str) -> bool {
