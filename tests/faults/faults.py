@@ -82,8 +82,8 @@ class Loss(Links):
 class Pause(Fault):
     """SIGSTOP: the node holds its connections and answers nothing, and wakes up in a later time."""
 
-    def __init__(self, random):
-        self.node = random.randrange(NODES)
+    def __init__(self, random, node=None):
+        self.node = random.randrange(NODES) if node is None else node
         self.name = f"pause {self.node}"
 
     def begin(self, run):

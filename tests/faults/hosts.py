@@ -9,10 +9,12 @@ Invariant: whatever a run makes carries its name, and a file says who made it. A
 ends, and what an earlier run left whose process is gone.
 """
 
+import fcntl
 import json
 import os
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 NODES = 5
@@ -122,7 +124,10 @@ class Hosts:
 
     def save(self):
         RUNS.mkdir(parents=True, exist_ok=True)
-        self.record.write_text(json.dumps(self.made))
+        # Another run may read the record at any moment.
+        new = self.record.with_suffix(".new")
+        new.write_text(json.dumps(self.made))
+        new.replace(self.record)
 
     def down(self):
         take_down(self.made)
@@ -138,8 +143,16 @@ def start_time(pid):
 
 
 def free_subnet():
+    """Locks the subnet until this process ends, because a run beside it may not have its route yet."""
     taken = sh("ip", "-4", "route").stdout
-    return next(third for third in range(os.getpid() % 200, 256) if f"10.213.{third}." not in taken)
+    RUNS.mkdir(parents=True, exist_ok=True)
+    locks = os.open(RUNS / "subnets", os.O_CREAT | os.O_WRONLY, 0o600)
+    for third in range(os.getpid() % 200, 256):
+        if f"10.213.{third}." not in taken:
+            with suppress(BlockingIOError):
+                fcntl.lockf(locks, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, third)
+                return third
+    raise RuntimeError("no subnet of 10.213.0.0/16 is free; `ip route` shows what uses them")
 
 
 def take_down(made):
@@ -161,7 +174,10 @@ def take_down(made):
 def sweep_leftovers(dir):
     """Takes down what runs left that were killed before they could do it themselves; no other run may use the directory."""
     for record in RUNS.glob("*.json") if RUNS.exists() else []:
-        made = json.loads(record.read_text())
+        try:
+            made = json.loads(record.read_text())
+        except FileNotFoundError:  # that run has just ended
+            continue
         if start_time(made["pid"]) == made["started"]:  # that run is alive
             if any(Path(mount).is_relative_to(dir) for mount in made["mounts"]):
                 raise Impossible(f"run {made['pid']} is using {dir}")

@@ -18,6 +18,7 @@ from pathlib import Path
 import client
 import hosts
 import load
+import races
 import repair
 import scenarios
 import schedule
@@ -256,7 +257,7 @@ def options_of(arguments):
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--scenario", choices=scenarios.SCENARIOS, help="one story instead of drawn faults")
+    parser.add_argument("--scenario", choices=[*scenarios.SCENARIOS, "races"], help="one story instead of drawn faults")
     parser.add_argument("--pace-s", type=float, default=0.2, help="mean pause of a writer between requests")
     parser.add_argument("--dead-wait-s", type=int, default=20, help="as in `holdfast server`: bodies are forgotten while the faults go on")
     parser.add_argument("--unfenced", action="store_true", help="also overwrite what an unanswered request may still write")
@@ -295,7 +296,10 @@ def main(arguments):
     run = Run(options, options.dir)
     try:
         run.start(clock_nodes)
-        counts, kept = scenarios.play(run, options.scenario) if options.scenario else drawn(run, clock_nodes)
+        if options.scenario == "races":
+            counts, kept = races.play(run)
+        else:
+            counts, kept = scenarios.play(run, options.scenario) if options.scenario else drawn(run, clock_nodes)
     finally:
         run.end()
     if kept:

@@ -87,7 +87,7 @@ def main(binary, archive):
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         for config in data.glob("*/config.toml"):
             config.write_text(config.read_text().replace(str(data), "@DIR@"))
-        for log in data.rglob("*.log"):
+        for log in data.glob("*/log"):
             log.unlink()
         subprocess.run(["tar", "-C", directory, "-cJf", Path(archive).resolve(), "c", "env", "expected.json"], check=True)
 

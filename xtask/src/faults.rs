@@ -11,6 +11,7 @@ use crate::build::{self, CHECKED};
 use crate::process::{self, command, option_value};
 use crate::setup;
 use crate::step::{Outcome, StepFailure};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the Python program ends with when this machine cannot have hosts.
@@ -28,40 +29,75 @@ const STORIES: &[&str] = &["late", "full", "behind"];
 
 /// The step of `ci`.
 pub fn smoke() -> Outcome {
-    let said = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-    let drawn = run(&said(&["--smoke", "--seed", SMOKE_SEED]));
-    let all = drawn.and_then(|()| STORIES.iter().try_for_each(|story| run(&said(&["--scenario", story]))));
-    match all {
+    as_in_ci(&[])
+}
+
+fn as_in_ci(arguments: &[String]) -> Outcome {
+    let binary = match prepare(arguments) {
         Err(failure) if failure.exit_status() == CANNOT_RUN => {
             println!("\n   !!!!  SKIPPED: {failure}");
             println!("   !!!!  NOTHING was proved about real partitions, full disks and flipped bits.\n");
-            Ok(())
+            return Ok(());
         }
-        outcome => outcome,
-    }
+        prepared => prepared?,
+    };
+    let short = ["--smoke", "--seed", SMOKE_SEED];
+    // The stories mostly wait, so they run beside the drawn faults, on hosts of their own.
+    let log = process::target_dir().join("faults/stories.log");
+    let (drawn, stories) = std::thread::scope(|scope| {
+        let stories = scope.spawn(|| play_stories(&binary, &log));
+        (run_script(script(&binary, "run").args(short)), stories.join())
+    });
+    print!("{}", std::fs::read_to_string(&log).unwrap_or_default());
+    drawn.and(stories.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))?;
+    run_script(script(&binary, "run").args(short).args(["--scenario", "races"]))
 }
 
-pub fn run(arguments: &[String]) -> Outcome {
-    let scripts = process::workspace_root().join("tests/faults");
+fn play_stories(binary: &Path, log: &Path) -> Outcome {
+    let file = std::fs::File::create(log).map_err(StepFailure::because("cannot make a log"))?;
+    STORIES.iter().try_for_each(|story| {
+        let output = file.try_clone().map_err(StepFailure::because("cannot make a log"))?;
+        run_script(script(binary, "story").args(["--scenario", story]).stdout(output))
+    })
+}
+
+/// Sees that this machine can have hosts, tests the checkers, and returns the program to run.
+fn prepare(arguments: &[String]) -> Outcome<PathBuf> {
     if setup::is_root() {
         // Without root the step only says that it needs root, so it needs no packages.
         setup::packages()?;
     }
-    run_script(
-        command(PYTHON)
-            .arg("-B")
-            .arg(scripts.join("run.py"))
-            .arg("--can-it-run"),
-    )?;
-    process::run(command(PYTHON).arg("-B").arg(scripts.join("test_verify.py")))?;
-    let binary = match option_value(arguments, "--binary") {
-        Some(path) => process::workspace_root().join(path),
-        None => build::program("holdfast", CHECKED)?,
-    };
-    let mut faults = command(PYTHON);
-    faults.arg("-B").arg(scripts.join("run.py"));
-    faults.arg("--binary").arg(binary);
-    faults.arg("--dir").arg(process::target_dir().join("faults/run"));
+    run_script(python().args(["run.py", "--can-it-run"]))?;
+    process::run(python().args(["-m", "unittest"]))?;
+    std::fs::create_dir_all(process::target_dir().join("faults"))
+        .map_err(StepFailure::because("cannot make a directory to work in"))?;
+    match option_value(arguments, "--binary") {
+        Some(path) => Ok(process::workspace_root().join(path)),
+        None => build::program("holdfast", CHECKED),
+    }
+}
+
+fn python() -> Command {
+    let mut python = command(PYTHON);
+    python
+        .arg("-B")
+        .current_dir(process::workspace_root().join("tests/faults"));
+    python
+}
+
+/// One run, with its data in `dir` below `target/faults`.
+fn script(binary: &Path, dir: &str) -> Command {
+    let mut script = python();
+    script.args(["run.py", "--binary"]).arg(binary);
+    script.arg("--dir").arg(process::target_dir().join("faults").join(dir));
+    script
+}
+
+pub fn run(arguments: &[String]) -> Outcome {
+    if process::has_flag(arguments, "--ci") {
+        return as_in_ci(arguments);
+    }
+    let mut faults = script(&prepare(arguments)?, "run");
     for name in PASSED_ON {
         if let Some(value) = option_value(arguments, name) {
             faults.args([name, value]);

@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `clients`, `console`,
-//! `apps`, `faults`, `containers`, `image`, `bench`, `setup`.
+//! `apps`, `faults`, `upgrade`, `containers`, `image`, `bench`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It uses the
@@ -27,6 +27,7 @@ mod sim;
 mod soak;
 mod step;
 mod tidy;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -42,8 +43,9 @@ usage: cargo xtask COMMAND
                                             real S3 clients against a real three-node cluster
   console [--binary FILE] [--pictures DIR]  the web console in a real browser against five real nodes
   apps [--only NAME]... [--binary FILE]     real applications with the settings of docs/applications.md; needs Debian and FUSE
-  faults [--minutes M] [--seed S] [--smoke] [--scenario NAME] [--binary FILE]
+  faults [--minutes M] [--seed S] [--smoke] [--scenario NAME] [--ci] [--binary FILE]
                                             five real nodes on five hosts under faults; needs Linux and root
+  upgrade --from FILE [--binary FILE]       upgrades a cluster of an older program node by node, under load
   image [--profile dist|release|dev] [--tag NAME] [--binary FILE]
                                             the static binary, and a container image of it; needs docker
   deb [--binary FILE]                       the Debian packages, in target/deb; needs dpkg-dev
@@ -68,6 +70,7 @@ fn main() -> ExitCode {
         "clients" => clients::run(rest),
         "console" => console::run(rest),
         "apps" => apps::run(rest),
+        "upgrade" => upgrade::run(rest),
         "faults" => faults::run(rest),
         "image" => image::run(rest),
         "deb" => deb::run(rest),

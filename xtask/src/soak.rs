@@ -36,6 +36,12 @@ const SOAK: Sequence = Sequence {
             run: || faults::run(&[]),
         },
         Step {
+            name: "races",
+            proves: "200 races of 50 writers have one winner each, and a counter loses none of 10,000 increments",
+            is_beside: false,
+            run: || faults::run(&["--scenario".to_owned(), "races".to_owned()]),
+        },
+        Step {
             name: "property",
             proves: "the laws of the core hold for a hundred times as many cases, all new",
             is_beside: false,

@@ -1,0 +1,161 @@
+"""Upgrades three nodes and a gateway one after the other, under load, as docs/operations.md says.
+
+`cargo xtask upgrade --from OLD_BINARY` runs it. The old program must be one without conditional
+writes, because the script expects them to be refused until the last node is upgraded.
+"""
+
+import itertools
+import sys
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from http.client import HTTPException
+from pathlib import Path
+
+sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "systems")]
+
+import boto3
+import harness
+import nodes
+from gateway import Gateway
+from harness import KIB, check, random_bytes
+from rest import Rest
+from s3_wire import Client, etag
+
+GATEWAY = Gateway(0)
+URLS = [*harness.S3_ENDPOINTS, GATEWAY.s3]
+APIS = [*map(Rest, harness.REST_ENDPOINTS), GATEWAY.api]
+NODES = len(harness.S3_ENDPOINTS)
+BUCKET = "upgraded"
+OLD_BODIES = {"small": b"old", "large": random_bytes(100 * KIB)}
+# An old node learns of a change some time after the answer.
+LEARNS_S_MAX = 10
+
+
+def write(writer: int, stop: threading.Event) -> dict[str, bytes]:
+    """Returns what must be read. A write may fail at one endpoint, but not at the next one too."""
+    stored: dict[str, bytes] = {}
+    for number in itertools.takewhile(lambda _: not stop.wait(0.1), itertools.count()):
+        key, body = f"load/{writer}/{number % 50}", random_bytes(100 if number % 7 else 40 * KIB, number)
+        headers = {"amz-sdk-invocation-id": str(uuid.uuid4())}
+        try:
+            Client(URLS[writer], BUCKET).put(body, headers, key)
+        except (OSError, HTTPException, AssertionError):
+            Client(URLS[writer - 1], BUCKET).put(body, headers, key)
+        stored[key] = body
+    return stored
+
+
+def change_buckets(maker: int) -> None:
+    """Uses the same name at every stage, so each program meets the rows of the other."""
+    clients = [Client(url, f"made-by-{maker}") for url in URLS]
+    deleter = clients[maker - 1]
+    clients[maker].ask("PUT", key="").expect("200")
+    # An old gateway could remember the deleted bucket of this name, so only nodes write.
+    for client in clients[:NODES]:
+        client.put(client.url.encode())
+        assert clients[0].read() == client.url.encode()
+    deleter.ask("DELETE", key="").expect("409 BucketNotEmpty")
+    clients[0].ask("DELETE").expect("204")
+    deleter.ask("DELETE", key="").expect("204")
+    for client in clients:
+        assert client.bucket not in client.send_signed("GET", "/").expect("200").texts("Name")
+
+
+def change_keys(maker: int) -> None:
+    key = APIS[maker].json("POST", "/v1/keys", b'{"name": "upgraded"}')
+    session = boto3.Session(key["access_key_id"], key["secret_access_key"], region_name=harness.REGION)
+    users = [session.client("s3", endpoint_url=url) for url in URLS]
+    for user in users:
+        user.head_bucket(Bucket=BUCKET)
+    status, _, body = APIS[maker - 1].ask("DELETE", f"/v1/keys/{key['access_key_id']}")
+    assert status in (200, 204), body
+    deadline = time.monotonic() + LEARNS_S_MAX
+    # An old gateway believes a key for half a minute.
+    for user in users[:NODES]:
+        with suppress(user.exceptions.ClientError):
+            while time.monotonic() < deadline:
+                user.head_bucket(Bucket=BUCKET)
+                time.sleep(0.2)
+        assert harness.error_of(user.head_bucket, Bucket=BUCKET)[1] == 403
+
+
+def conditions_are_refused(upgraded: int) -> None:
+    for index, url in enumerate(URLS):
+        client = Client(url, BUCKET)
+        # Several keys, so that old and new nodes are first homes.
+        for key in (f"refused/{number}" for number in range(8)):
+            response = client.ask("PUT", "", {"if-none-match": "*"}, b"refused", key)
+            assert response.status in (501, 503) and (index >= upgraded or b"upgrade" in response.body.lower()), response
+            assert client.read(key) is None
+    for api in APIS[:upgraded]:
+        status, _, body = api.ask("POST", "/v1/buckets", b'{"name": "too-early", "mode": "strict"}')
+        assert status in (501, 503) and b"upgrade" in body.lower(), (status, body)
+
+
+def conditions_work(index: int) -> None:
+    client = Client(URLS[index], BUCKET)
+    for name, old in OLD_BODIES.items():
+        client.key = f"old/{index}/{name}"
+        client.ask("PUT", "", {"if-none-match": "*"}, b"refused").expect("412")
+        assert client.read() == old
+        client.put(b"new", {"if-match": etag(old)})
+        client.ask("PUT", "", {"if-match": etag(old)}, b"refused").expect("412")
+        assert all(Client(url, BUCKET).read(client.key) == b"new" for url in URLS)
+    APIS[index].json("PUT", f"/v1/buckets/strict-{index}", b'{"mode": "strict"}', expect=201)
+    Client(URLS[index], f"strict-{index}").put(b"strict")
+
+
+def upgrade(index: int) -> None:
+    if index == NODES:
+        GATEWAY.kill()
+        GATEWAY.start()
+        return
+    nodes.stop(index)
+    nodes.start(index)
+    deadline = time.monotonic() + 60
+    while not all(member["up"] for api in APIS for member in api.json("GET", "/v1/cluster")["members"]):
+        assert time.monotonic() < deadline, f"node {index} did not return"
+        time.sleep(0.2)
+
+
+def check_stage(upgraded: int) -> None:
+    stage = f"{upgraded} of {len(URLS)} upgraded"
+    for what, change in (("buckets", change_buckets), ("keys", change_keys)):
+        with check(f"{stage}: {what} are made and deleted through every endpoint"), ThreadPoolExecutor() as makers:
+            list(makers.map(change, range(len(URLS))))
+    if upgraded < NODES:
+        with check(f"{stage}: conditions and strict buckets are refused with the reason"):
+            conditions_are_refused(upgraded)
+        return
+    with check(f"{stage}: conditions work on old objects, and strict buckets can be made"):
+        for index in range(NODES) if upgraded == NODES else [NODES]:
+            conditions_work(index)
+
+
+first = Client(URLS[0], BUCKET)
+first.ask("PUT", key="").expect("200")
+for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.items()):
+    first.put(content, key=f"old/{endpoint}/{size}")
+# Whatever is started from here on runs the new program.
+nodes.BINARY = sys.argv[1]
+done = threading.Event()
+with ThreadPoolExecutor(len(URLS)) as pool:
+    writers = [pool.submit(write, endpoint, done) for endpoint in range(len(URLS))]
+    try:
+        check_stage(0)
+        for endpoint in range(len(URLS)):
+            upgrade(endpoint)
+            check_stage(endpoint + 1)
+    finally:
+        done.set()
+
+with check("every write of the load was taken, and every endpoint returns the last of each key"):
+    expected = {key: body for writer in writers for key, body in writer.result().items()}
+    assert len(expected) > 40, len(expected)
+    for reader in (Client(url, BUCKET) for url in URLS):
+        assert [key for key, body in expected.items() if reader.read(key) != body] == []
+
+harness.finish()
