@@ -11,7 +11,7 @@ use crate::coordinators::round::decide::{Decision, Draft};
 use crate::coordinators::round::write::RoundWrite;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep, Origin, timed_out_write, unchanged, write_fault};
 use crate::fingerprint::Digest;
-use crate::ids::NodeId;
+use crate::ids::{NodeId, SYSTEM_BUCKET};
 use crate::message::{Message, OpId, RecordCopy, Refusal};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::Place;
@@ -174,8 +174,10 @@ impl ProposeOp {
         self.ask_homes(step, prepare)
     }
 
+    /// A home that is down may miss the rounds of an object. But it must be able to read the registry.
     fn has_older_home(&self, step: &CoordinatorStep<'_>) -> bool {
-        self.tally.with(Vote::Asked).any(|home| step.lacks_rounds(home))
+        let matters = |home: NodeId| step.is_up(home) || self.place.bucket == SYSTEM_BUCKET;
+        self.tally.homes().any(|home| matters(home) && step.lacks_rounds(home))
     }
 
     fn read_own(&self, step: &CoordinatorStep<'_>) -> Option<(RecordCopy, Digest)> {
