@@ -11,6 +11,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,8 @@ from harness import ADMIN_TOKEN, REST_ENDPOINTS, WORK, check, finish, random_byt
 from monitoring import assert_firing, roomy, scrape
 
 SMALL = 2
+LARGE = 32 << 20
+WELL = "No write waits for a node, and no damage is known."
 STORE = next(Path(nodes.DATA, f"node-{SMALL}").glob("**/store"))
 
 
@@ -34,11 +37,11 @@ def rest(method: str, path: str, body: bytes | None = None, node: int = 0) -> tu
         return 0, None
 
 
-def until(condition: Callable[[], object]) -> None:
+def until(condition: Callable[[], object], pause_s: float = 0.1) -> None:
     deadline = time.monotonic() + 40
     while not condition():
         assert time.monotonic() < deadline, nodes.status(0)
-        time.sleep(0.1)
+        time.sleep(pause_s)
 
 
 def cluster(verb: str, exit_code: int = 0) -> str:
@@ -48,6 +51,10 @@ def cluster(verb: str, exit_code: int = 0) -> str:
 def says(text: str, exit_code: int) -> None:
     until(lambda: text in rest("GET", "/v1/cluster")[1]["sentence"])
     assert text in cluster("status", exit_code)
+
+
+def chunk_bytes(store: Path) -> int:
+    return sum(segment.stat().st_blocks * 512 for segment in store.glob("segments/*.seg"))
 
 
 def put(key: str) -> bool:
@@ -69,6 +76,16 @@ with check("with one node of three down, the sentence counts the copies, and the
     nodes.stop(SMALL)
     says("New objects have 2 copies instead of 3 until it is back.", 4)
     assert_firing(roomy(scrape()), {"HoldfastMemberDown", "HoldfastCopiesMissing"})
+
+with check("the sentence is not green before the node that returned holds what it missed"):
+    assert rest("PUT", "/v1/buckets/usual/objects/large", random_bytes(LARGE))[0] in (200, 201)
+    with ThreadPoolExecutor() as pool:
+        started = pool.submit(nodes.start, SMALL)
+        # The level would also depend on how full the disk of this machine is.
+        until(lambda: WELL in rest("GET", "/v1/cluster")[1]["sentence"], pause_s=0.005)
+        assert chunk_bytes(STORE) >= LARGE
+        started.result()
+    nodes.stop(SMALL)
 
 if subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", WORK]).returncode != 0:
     print("     SKIPPED no mount namespace is allowed here: NOTHING was proved about full disks")
@@ -125,7 +142,7 @@ with check("when a second node stops, the sentence says that writes fail, and de
         status, answer = rest("DELETE", f"/v1/buckets/usual/objects/{key}", node=node)
         assert status == 200, answer
     keys = {one["key"] for one in rest("GET", "/v1/buckets/usual/objects")[1]["objects"]}
-    assert keys - {"more"} == {"kept"}, keys
+    assert keys - {"more"} == {"kept", "large"}, keys
 
 with check("with room again, the node takes writes and sets space aside"):
     (disk / "other").unlink()

@@ -90,7 +90,26 @@ impl ClusterHealth<'_> {
                 .into_iter()
                 .filter_map(|is_back| self.waiting_writes(is_back)),
         );
+        findings.extend(self.catching_up());
         findings
+    }
+
+    /// Neither node of a pair knows which of them lacks writes. A node that has returned is in all
+    /// pairs. A full or lost disk has a finding of its own.
+    fn catching_up(&self) -> Option<HealthFinding> {
+        let able = self.ids_up(|member| !self.is_full(member) && !self.is_refilling(member));
+        let pairs: Vec<[NodeId; 2]> = self
+            .reporting()
+            .flat_map(|(member, report)| report.not_caught_up.iter().map(|id| [member.id, NodeId(*id)]))
+            .filter(|pair| pair.iter().all(|id| able.contains(id)))
+            .collect();
+        let involved = self.names_up(|member| pairs.iter().any(|pair| pair.contains(&member.id)));
+        let in_all = self.names_up(|member| pairs.iter().all(|pair| pair.contains(&member.id)));
+        let who = match in_all.as_slice() {
+            [returned] => format!("{returned} is still catching up with the other nodes"),
+            _ => format!("{} are still catching up with each other", join_names(&involved)),
+        };
+        (!pairs.is_empty()).then(|| FindingKind::CatchingUp.says(format!("{who}: some objects may lack a copy.")))
     }
 
     fn judge_replication(&self, replication: Replication) -> Option<HealthFinding> {

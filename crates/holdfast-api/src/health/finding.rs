@@ -52,6 +52,7 @@ pub(crate) enum FindingKind {
     ClockOff,
     Maintenance,
     CopiesMissing,
+    CatchingUp,
     WritesWaiting,
     DiskLow,
     CertificateExpiring,
@@ -63,7 +64,7 @@ pub(crate) enum FindingKind {
 }
 
 impl FindingKind {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::DataLoss,
         Self::Unavailable,
         Self::CertificateExpired,
@@ -73,6 +74,7 @@ impl FindingKind {
         Self::ClockOff,
         Self::Maintenance,
         Self::CopiesMissing,
+        Self::CatchingUp,
         Self::WritesWaiting,
         Self::DiskLow,
         Self::CertificateExpiring,
@@ -99,6 +101,7 @@ impl FindingKind {
             Self::ClockOff => "clock_off",
             Self::Maintenance => "maintenance",
             Self::CopiesMissing => "copies_missing",
+            Self::CatchingUp => "catching_up",
             Self::WritesWaiting => "writes_waiting",
             Self::DiskLow => "disk_low",
             Self::CertificateExpiring => "certificate_expiring",
@@ -153,6 +156,7 @@ impl FindingKind {
             Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
             Self::Maintenance => "start the node when its maintenance is over",
             Self::CopiesMissing => "stop no other node until all nodes are up and have disk space",
+            Self::CatchingUp => "stop no node until that is done; if it lasts, run `holdfast repair`",
             Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",
             Self::DiskLow => "enlarge the disk, or delete objects",
             Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the node",

@@ -41,7 +41,7 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    fn names_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> Vec<&str> {
+    pub(super) fn names_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> Vec<&str> {
         let meant = self.members_up().filter(|member| is_meant(member));
         meant.map(|member| member.name.as_str()).collect()
     }

@@ -3,7 +3,7 @@
 //!
 //! It is a pure function of what one node knows: its own view, and the reports of other members.
 //!
-//! **Weak**: a node that returns may lack writes for which no other node stood in. Nobody counts
+//! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
 //! those before the next comparison, so they are not reported.
 
 mod copies;

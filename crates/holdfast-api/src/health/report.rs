@@ -32,4 +32,6 @@ pub(crate) struct MemberReport {
     pub(crate) damaged: u64,
     /// The ids of the members for which it holds most hints, each with their number.
     pub(crate) hints: Vec<(u64, u64)>,
+    /// The ids of the first few members with which it has not caught up.
+    pub(crate) not_caught_up: Vec<u64>,
 }

@@ -340,3 +340,19 @@ fn a_refill_has_progress_and_time_left() {
     story.report(1).stored_bytes = Some(12_000);
     story.mentions(Warning, Degraded, ": 99 % done. It serves no reads");
 }
+
+/// In a cluster of three no hint counts what a node has missed, so all seemed well at its return.
+#[test]
+fn a_node_that_has_returned_is_named_until_it_has_caught_up() {
+    let mut story = Story::of(3);
+    story.report(1).not_caught_up = vec![3];
+    story.report(2).not_caught_up = vec![3];
+    story.says(
+        Warning,
+        Ok,
+        "node-3 is still catching up with the other nodes: some objects may lack a copy. All 3 nodes up.",
+    );
+    story.report(1).not_caught_up.clear();
+    story.mentions(Warning, Ok, "node-2 and node-3 are still catching up with each other");
+    assert!(!story.down(3, 5).judge().sentence.contains("catching up"));
+}

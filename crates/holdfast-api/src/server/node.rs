@@ -88,6 +88,7 @@ impl Server for NodeServer {
             checked: node.disk_health(),
             soundness: node.trust(),
             load: node.load(),
+            not_caught_up: node.not_caught_up(),
         }
     }
 

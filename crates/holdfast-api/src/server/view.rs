@@ -38,6 +38,8 @@ pub struct ClusterView {
     pub soundness: Trust,
     /// Requests that this node is working on.
     pub load: Load,
+    /// Members with which this node has not caught up since one of the two was away.
+    pub not_caught_up: Vec<NodeId>,
 }
 
 /// A member, as another node sees it.
@@ -97,6 +99,7 @@ impl ClusterView {
             checked: DiskHealth::default(),
             soundness: Trust::Sound,
             load: Load::default(),
+            not_caught_up: Vec::new(),
             registered_with: None,
         }
     }

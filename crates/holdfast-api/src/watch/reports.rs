@@ -21,6 +21,8 @@ use crate::server::{ClusterView, MemberStatus, NodeControl};
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long a reader waits for members that are up and do not answer.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
+/// A report must fit into one datagram.
+const NOT_CAUGHT_UP_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct MemberReports {
@@ -135,6 +137,12 @@ impl WatchState {
             unhealed: node.repair_report().unhealed,
             damaged: if scrub.is_running { scrub.damaged } else { 0 },
             hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),
+            not_caught_up: view
+                .not_caught_up
+                .iter()
+                .take(NOT_CAUGHT_UP_MAX)
+                .map(|id| id.0)
+                .collect(),
         }
     }
 

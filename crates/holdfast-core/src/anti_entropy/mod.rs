@@ -5,6 +5,7 @@
 //! that differ between two nodes, and [`read_repair`] makes all copies of a key equal. [`scrub`]
 //! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks.
 
+mod catch_up;
 pub(crate) mod chunk_repair;
 pub(crate) mod compare;
 pub(crate) mod damaged_hints;
@@ -23,6 +24,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
+use crate::anti_entropy::catch_up::CatchUp;
 use crate::gc::GcStep;
 use crate::ids::NodeId;
 use crate::operation::{Layer, Operation};
@@ -52,6 +54,7 @@ pub(crate) struct AntiEntropy {
     repair: RepairProgress,
     /// Members with which a comparison is running.
     comparing: BTreeSet<NodeId>,
+    catch_up: CatchUp,
     /// Comparisons with a member since its chunks were compared, too. No entry: the member has been
     /// away since.
     compared_without_chunks: BTreeMap<NodeId, u8>,
@@ -83,6 +86,10 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
+    pub(crate) fn has_caught_up_with(&self, member: NodeId) -> bool {
+        self.catch_up.is_done(member)
+    }
+
     pub(crate) const fn next_scrub_us(&self) -> Option<u64> {
         self.next_scrub_us
     }

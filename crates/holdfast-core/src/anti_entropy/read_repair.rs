@@ -191,6 +191,8 @@ impl ReadRepairOp {
             step.end_hint_repair(&self.place);
         }
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
+        let has_failed = ended == KeyRepairOutcome::Failed;
+        step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
         Progress::Done
     }
 }

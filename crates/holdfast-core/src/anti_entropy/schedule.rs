@@ -17,6 +17,7 @@ impl AntiEntropyStep<'_> {
             self.repair_registry();
             self.repair_hints();
             self.anti_entropy.compared_without_chunks.remove(&node);
+            self.anti_entropy.catch_up.member_returned(node);
             CompareOp::spawn(self, node);
             self.begin_handoffs(&[node]);
         }

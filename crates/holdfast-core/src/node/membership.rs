@@ -22,6 +22,16 @@ impl Node {
         self.membership.is_up(node)
     }
 
+    /// Members that may lack writes of this node, or the reverse: they are down, or no comparison
+    /// has succeeded since one of the two was away (rule A1). Those that are up come first.
+    #[must_use]
+    pub fn not_caught_up(&self) -> Vec<NodeId> {
+        let members = self.config.layout.members().iter().map(|member| member.id);
+        let (mut up, down): (Vec<_>, Vec<_>) = members.partition(|member| self.is_up(*member));
+        up.retain(|member| *member != self.config.node && !self.anti_entropy.has_caught_up_with(*member));
+        [up, down].concat()
+    }
+
     /// Every member of the layout as this node sees it, itself included.
     #[must_use]
     pub fn members(&self, now: Now) -> Vec<MemberView> {

@@ -100,6 +100,12 @@ impl RunningNode {
         self.inner.lock_core().node.hints()
     }
 
+    /// Members with which this node has not caught up since one of the two was away.
+    #[must_use]
+    pub fn not_caught_up(&self) -> Vec<NodeId> {
+        self.inner.lock_core().node.not_caught_up()
+    }
+
     /// Whole seconds since a timestamp of the core, which counts microseconds since the start.
     #[must_use]
     pub fn seconds_since(&self, mono_us: u64) -> u64 {

@@ -7,7 +7,9 @@ use holdfast_core::place::Place;
 use holdfast_core::request::{Answer, Put, Request};
 use holdfast_core::storage::{ReadError, Space, Storage, Visit};
 
-use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, put, settings};
+use crate::small_cluster::{
+    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, node_at, put, settings,
+};
 
 /// The number of keys among which differences are found. The published figure is for 100,000.
 fn keys_count() -> u128 {
@@ -204,4 +206,25 @@ fn damage_in_one_place_hides_no_difference_in_another() {
     for at in 0..3 {
         assert_eq!(has_readable(&cluster, at, Space::Rows), Ok(41), "node {at}");
     }
+}
+
+#[test]
+fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.part(0, 2);
+    cluster.part(1, 2);
+    put_all(&mut cluster, 0..10);
+    cluster.pass_ms(30_000);
+    // The comparison of the first node with the third ends, but its repairs wait for the second.
+    cluster.hold(1, 0);
+    cluster.join(0, 2);
+    for _ in 0..2 {
+        assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
+        cluster.pass_ms(30_000);
+    }
+    cluster.release(1, 0);
+    cluster.join(1, 2);
+    cluster.pass_ms(2 * COMPARE_EVERY_MS);
+    assert!(cluster.nodes.iter().all(|(node, _)| node.not_caught_up().is_empty()));
+    assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
 }

@@ -184,6 +184,9 @@ impl CompareOp {
                         return Progress::Until(step.now.after_ms(REPAIR_WAIT_MS));
                     }
                     step.repair_tracked(&place);
+                    if step.is_being_repaired(&place) {
+                        step.anti_entropy.catch_up.key_repair_begun(self.peer, place);
+                    }
                 }
                 Task::PushMultipart(space, key) => {
                     self.push_multipart(step, space, key);

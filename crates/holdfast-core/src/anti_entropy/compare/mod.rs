@@ -102,6 +102,7 @@ impl CompareOp {
         if !step.anti_entropy.comparing.insert(peer) {
             return;
         }
+        step.anti_entropy.catch_up.comparison_begun(peer);
         let op = Self {
             id: step.new_op(),
             peer,
@@ -336,6 +337,7 @@ impl CompareOp {
             *times = times.saturating_add(1);
         }
         step.anti_entropy.repair.comparison_ended(self.peer, is_complete);
+        step.anti_entropy.catch_up.comparison_ended(self.peer, is_complete);
         Progress::Done
     }
 }
