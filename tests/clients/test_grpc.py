@@ -297,7 +297,10 @@ with check("a node is killed: the others say so, go on, and it catches up"):
     refused(grpc.StatusCode.UNAVAILABLE, last.Cluster.View)
     down = hears(events, "down")
     assert down.down.id not in [node.id for node in during.replicas_written], down
-    assert [member.up for member in first.Cluster.View().members].count(False) == 1
+    view = first.Cluster.View()
+    assert [member.up for member in view.members].count(False) == 1
+    assert "New objects have 2 copies instead of 3" in view.sentence, view
+    assert "HEALTH_VERDICT_DEGRADED" in str(view) and "node_down" in [finding.kind for finding in view.findings], view
     nodes.start(NODES - 1)
     hears(events, "up")
     call.cancel()

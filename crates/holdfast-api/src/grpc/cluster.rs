@@ -15,13 +15,19 @@ use tonic::{Request, Response, Status};
 use super::messages::{NodeNames, time};
 use super::{chord, events};
 use crate::authentication::Authenticator;
+use crate::health::{HealthLevel, HealthSummary, HealthVerdict};
 use crate::object_validation::validate_key;
 use crate::operations::Backend;
 use crate::problem::ApiResult;
 use crate::serve::ShutdownSignal;
 use crate::server::{ClusterView, MemberStatus};
+use crate::watch::WatchState;
 
-pub(super) struct Service(pub(super) Arc<Backend>, pub(super) Authenticator);
+pub(super) struct Service(
+    pub(super) Arc<Backend>,
+    pub(super) Authenticator,
+    pub(super) Arc<WatchState>,
+);
 
 #[tonic::async_trait]
 impl Cluster for Service {
@@ -29,7 +35,8 @@ impl Cluster for Service {
 
     async fn view(&self, _: Request<v1::ViewRequest>) -> Result<Response<v1::ClusterView>, Status> {
         let names = NodeNames::of(&self.0);
-        Ok(Response::new(view(&self.0.server.view(), &names)))
+        let (seen, health) = self.2.current_health().await;
+        Ok(Response::new(view(&seen, &health, &names)))
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Result<Response<v1::Location>, Status> {
@@ -70,8 +77,14 @@ pub(super) async fn locate(backend: &Backend, request: v1::LocateRequest) -> Api
     Ok((location.position, message))
 }
 
-fn view(view: &ClusterView, names: &NodeNames) -> v1::ClusterView {
+fn view(view: &ClusterView, health: &HealthSummary, names: &NodeNames) -> v1::ClusterView {
     let forgetting = view.forgetting;
+    let findings = health.findings.iter().map(|finding| v1::Finding {
+        kind: finding.kind.name().to_owned(),
+        level: level(finding.kind.level()).into(),
+        message: finding.text.clone(),
+        what_to_do: finding.kind.advice().to_owned(),
+    });
     v1::ClusterView {
         node: Some(names.node(view.node)),
         cluster: view.cluster.clone(),
@@ -91,6 +104,10 @@ fn view(view: &ClusterView, names: &NodeNames) -> v1::ClusterView {
         }),
         checked: Some(checked(&view.checked)),
         soundness: soundness(view.soundness).into(),
+        sentence: health.sentence.clone(),
+        level: level(health.level()).into(),
+        verdict: verdict(health.verdict()).into(),
+        findings: findings.collect(),
     }
 }
 
@@ -177,5 +194,21 @@ const fn soundness(soundness: Trust) -> v1::Soundness {
         Trust::Sound => v1::Soundness::Sound,
         Trust::Unconfirmed => v1::Soundness::Unvouched,
         Trust::Filling => v1::Soundness::Filling,
+    }
+}
+
+const fn level(level: HealthLevel) -> v1::HealthLevel {
+    match level {
+        HealthLevel::Good => v1::HealthLevel::Good,
+        HealthLevel::Warning => v1::HealthLevel::Watch,
+        HealthLevel::Alarm => v1::HealthLevel::Alarm,
+    }
+}
+
+const fn verdict(verdict: HealthVerdict) -> v1::HealthVerdict {
+    match verdict {
+        HealthVerdict::Ok => v1::HealthVerdict::Ok,
+        HealthVerdict::Degraded => v1::HealthVerdict::Degraded,
+        HealthVerdict::DataLoss => v1::HealthVerdict::DataLoss,
     }
 }

@@ -43,6 +43,7 @@ use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
+use crate::watch::WatchState;
 
 use deadline::{Deadline, DeadlineBody};
 use operation::Operation;
@@ -71,10 +72,10 @@ pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
 }
 
 impl GrpcApp {
-    pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+    pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>, watch: Arc<WatchState>) -> Self {
         let verifier = Authenticator::new(config, Arc::clone(&backend));
         Self {
-            routes: routes(backend, verifier.clone()),
+            routes: routes(backend, verifier.clone(), watch),
             verifier,
             body_idle_timeout: config.limits.body_idle_timeout,
         }
@@ -173,10 +174,10 @@ impl GrpcApp {
     }
 }
 
-fn routes(backend: Arc<Backend>, verifier: Authenticator) -> Routes {
+fn routes(backend: Arc<Backend>, verifier: Authenticator, watch: Arc<WatchState>) -> Routes {
     let buckets = BucketsServer::new(buckets::Service(Arc::clone(&backend)));
     let objects = ObjectsServer::new(objects::Service(Arc::clone(&backend)));
-    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend), verifier));
+    let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend), verifier, watch));
     let health = HealthServer::new(health::Service(backend));
     let routes = Routes::new(buckets.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(objects.max_decoding_message_size(MESSAGE_BYTES_MAX))

@@ -56,7 +56,7 @@ use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, TlsReloader};
-use crate::watch::ClusterWatch;
+use crate::watch::{ClusterWatch, WatchState};
 pub(crate) use authentication::RestAuthenticator;
 pub(crate) use buckets::document;
 pub(crate) use cluster::{view_json, why_name};
@@ -79,6 +79,8 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-requ
 /// The REST service.
 pub struct RestApp {
     router: Router<()>,
+    /// gRPC judges the cluster by the same reports.
+    pub(crate) watch: Arc<WatchState>,
     authenticator: Arc<RestAuthenticator>,
     s3_port: OtherPort,
     header_bytes_max: usize,
@@ -109,6 +111,7 @@ impl RestApp {
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
         });
         Self {
+            watch: Arc::clone(shared.watch.state()),
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
             authenticator,
             s3_port: OtherPort::s3(config),

@@ -93,12 +93,12 @@ impl Frontends {
             protocol: Protocol::S3(Arc::new(S3App::new(&config, Arc::clone(&backend)))),
             tls: acceptor(Alpn::Http1)?,
         };
+        let listener = Listener::bind("REST", &config.rest_addresses).await?;
+        let rest_app = RestApp::new(&config, Arc::clone(&backend), tls.clone());
+        let grpc_app = GrpcApp::new(&config, backend, Arc::clone(&rest_app.watch));
         let rest = FrontendPort {
-            listener: Listener::bind("REST", &config.rest_addresses).await?,
-            protocol: Protocol::Rest(
-                Arc::new(RestApp::new(&config, Arc::clone(&backend), tls.clone())),
-                Arc::new(GrpcApp::new(&config, backend)),
-            ),
+            listener,
+            protocol: Protocol::Rest(Arc::new(rest_app), Arc::new(grpc_app)),
             tls: acceptor(Alpn::Http2)?,
         };
         Ok(Self {
