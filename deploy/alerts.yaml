@@ -32,7 +32,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} has {{ $value | humanizePercentage }} of its disk left"
-          do: "enlarge its file system, or delete objects: their space is freed after about 70 minutes, if all nodes are up"
+          do: "enlarge its file system, or delete objects and run `holdfast cluster free-space`"
       - alert: HoldfastClockOff
         expr: max by (job) (holdfast_health_finding{kind="clock_off"}) == 1
         for: 1m
@@ -88,7 +88,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "a node refuses new data, because its disk is full"
-          do: "`holdfast cluster status` names the nodes; enlarge the disk, or delete objects: their space is freed after about 70 minutes, if all nodes are up"
+          do: "`holdfast cluster status` names the nodes; enlarge the disk, or delete objects and run `holdfast cluster free-space`"
       - alert: HoldfastCertificateExpiring
         expr: max by (job) (holdfast_health_finding{kind="certificate_expiring"}) == 1
         for: 1h

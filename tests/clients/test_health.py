@@ -20,7 +20,9 @@ from harness import ADMIN_TOKEN, REST_ENDPOINTS, WORK, check, finish, random_byt
 from monitoring import assert_firing, roomy, scrape
 
 SMALL = 2
-LARGE = 32 << 20
+LARGE, LATER = 32 << 20, 2 << 20
+# Five message lives, as `SETTINGS` in xtask/src/clients.rs has them.
+GATE_S = 5
 WELL = "No write waits for a node, and no damage is known."
 STORE = next(Path(nodes.DATA, f"node-{SMALL}").glob("**/store"))
 
@@ -147,5 +149,25 @@ with check("when a second node stops, the sentence says that writes fail, and de
 with check("with room again, the node takes writes and sets space aside"):
     (disk / "other").unlink()
     until(lambda: put("again") and (disk / "BALLAST").exists())
+
+with check("free-space refuses while a node is down"):
+    cluster("free-space", 4)
+    nodes.start(1)
+    says("All 3 nodes up.", 0)
+
+with check("free-space gives a full disk room after the gate, and spares what is deleted later"):
+    assert rest("PUT", "/v1/buckets/usual/objects/later?w=3", random_bytes(LATER))[0] in (200, 201)
+    with open(disk / "other", "wb") as other:
+        os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(disk).free - (4 << 20))
+    says("The disk of node-2 is full", 4)
+    assert rest("DELETE", "/v1/buckets/usual/objects/large?w=3")[0] == 200
+    began, told = time.monotonic(), cluster("free-space")
+    assert all(words in told for words in ("node-2 frees 32", f"about {GATE_S} s", "may break")), told
+    assert rest("DELETE", "/v1/buckets/usual/objects/later?w=3")[0] == 200
+    until(lambda: shutil.disk_usage(disk).free > LARGE // 2)
+    assert time.monotonic() - began >= GATE_S
+    until(lambda: put("freed"))
+    time.sleep(GATE_S + 1)
+    assert LATER <= chunk_bytes(disk) < LARGE
 
 finish()

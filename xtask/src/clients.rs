@@ -31,6 +31,7 @@ const SETTINGS: &[(&str, &[&str])] = &[
         "forget",
         &["message_life_ms=1000", "dead_wait_s=1", "commit_within_s=8"],
     ),
+    ("health", &["message_life_ms=1000"]),
     ("lost_disk", &["message_life_ms=2000"]),
     // 32 MiB for bodies: half of them for those that come in.
     ("overload", &["connections_max=64", "body_memory=33554432"]),

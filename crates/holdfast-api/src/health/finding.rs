@@ -148,10 +148,7 @@ impl FindingKind {
                 "renew the certificate, and send the process SIGHUP"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
-            Self::DiskFull => {
-                "enlarge the disk, or delete objects: their space is freed after about 70 minutes, if all \
-                 nodes are up"
-            }
+            Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
             Self::Refilling => "keep the other nodes up until the data is copied back",
             Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
             Self::Maintenance => "start the node when its maintenance is over",

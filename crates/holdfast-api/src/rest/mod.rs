@@ -13,6 +13,7 @@ mod chord;
 mod chunks;
 mod cluster;
 mod events;
+mod free_space;
 mod health;
 mod inputs;
 mod json;
@@ -246,6 +247,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
         (Some("repair"), _) => "repair",
+        (Some("free-space"), _) => "free-space",
         (Some("layout"), _) => "layout",
         (Some("stats"), _) => "stats",
         (Some("cluster"), _) if head.uri.path() == "/v1/cluster/stream" => "stream",
@@ -302,6 +304,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(stats::read))
         .routes(routes!(cluster::begin_maintenance, cluster::end_maintenance))
         .routes(routes!(repair::report, repair::begin))
+        .routes(routes!(free_space::begin))
         .routes(routes!(keys::list, keys::create))
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))

@@ -335,6 +335,12 @@ impl NodeControl for MemoryNode {
         self.core.lock().feed(Input::Repair);
     }
 
+    fn free_space(&self) -> u64 {
+        let mut core = self.core.lock();
+        let now = core.now();
+        core.node.free_space(now)
+    }
+
     fn repair_report(&self) -> RepairReport {
         self.core.lock().node.repair().clone()
     }

@@ -66,6 +66,10 @@ pub trait NodeControl: Send + Sync {
     fn start_repair(&self);
     /// Progress of the running repair, or the result of the last one.
     fn repair_report(&self) -> RepairReport;
+    /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
+    /// that takes, in milliseconds.
+    fn free_space(&self) -> u64;
+
     /// The homes of a chunk, in order of preference.
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId>;
     /// The message authentication code of a grant. Only members can compute it.

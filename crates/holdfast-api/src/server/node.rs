@@ -141,6 +141,10 @@ impl NodeControl for NodeServer {
         self.running.start_repair();
     }
 
+    fn free_space(&self) -> u64 {
+        self.running.free_space()
+    }
+
     fn repair_report(&self) -> RepairReport {
         self.running.repair_report()
     }

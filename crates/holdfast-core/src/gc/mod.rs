@@ -41,6 +41,11 @@ pub(crate) struct GarbageCollection {
     has_planned_sweep: bool,
     /// The member that keeps garbage from being collected, and the reason.
     blocked_by: Option<(NodeId, GcBlocker)>,
+    /// When an operator last asked to free space, in monotonic microseconds. A time of the wall
+    /// clock could lie in the future once that clock is corrected, and cover later deletions.
+    free_asked_us: Option<u64>,
+    /// The search may have passed some garbage before the operator asked.
+    must_scan_again: bool,
 }
 
 impl GarbageCollection {
@@ -65,6 +70,15 @@ impl GarbageCollection {
             bytes: garbage.bytes(),
             held: self.blocked_by.filter(|_| !garbage.is_empty()),
         }
+    }
+
+    /// Makes the bodies due that are garbage by now. Returns how many collections must pass the
+    /// gate until they are gone: a running one comes first.
+    pub(crate) fn free_space(&mut self, now_us: u64) -> u64 {
+        self.free_asked_us = Some(now_us);
+        self.must_scan_again = true;
+        self.next_collection_us = now_us;
+        1 + u64::from(self.is_collecting)
     }
 
     /// Whether a sweep begins now. The first input after a start plans the first sweep.

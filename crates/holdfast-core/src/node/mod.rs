@@ -26,6 +26,7 @@ use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::config::NodeConfig;
 use crate::coordinators::{CoordinatorStep, Coordinators, Origin};
 use crate::effect::{ClientToken, Effect};
+use crate::gc::collect::GATE_LIVES;
 use crate::gc::{GarbageCollection, GcStep};
 use crate::ids::{NodeId, Position};
 use crate::membership::Membership;
@@ -106,6 +107,13 @@ impl Node {
         turn.step.judge_disk_trust();
         turn.step.judge_lives();
         turn.begin_due_work();
+    }
+
+    /// An operator wants the space of deleted and overwritten bodies back, without the wait for
+    /// their readers. They still pass the gate (rule G1). The collection begins with the next input.
+    /// Returns about how long it takes if no member blocks it, in milliseconds.
+    pub fn free_space(&mut self, now: Now) -> u64 {
+        self.gc.free_space(now.mono_us) * GATE_LIVES * self.config.message_life_ms
     }
 }
 

@@ -118,6 +118,15 @@ impl RunningNode {
         self.inner.lock_core().node.garbage()
     }
 
+    /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
+    /// that takes, in milliseconds.
+    #[must_use]
+    pub fn free_space(&self) -> u64 {
+        let wait_ms = self.inner.lock_core().node.free_space(self.inner.now());
+        self.inner.feed(Input::Timer);
+        wait_ms
+    }
+
     /// Measures the disk without locking the core.
     #[must_use]
     pub fn disk_gauge(&self) -> holdfast_store::DiskGauge {

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
 use crate::client::connection::RestArgs;
+use crate::client::free_space;
 use crate::client::print::{Printer, escape_control, table};
 use crate::client::rest::{RestClient, list, number, text};
 use crate::client::uri::HfUri;
@@ -28,6 +29,12 @@ pub enum ClusterCommand {
     /// Print events as they happen: members that go down or return, repairs, conflicts, deleted
     /// data
     Events {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Free the space of deleted and overwritten objects in about 5 minutes instead of 70. Running
+    /// downloads of those objects may break
+    FreeSpace {
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -61,6 +68,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::Members { rest } => members(&rest, json).await,
         ClusterCommand::Status { rest } => status(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
+        ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
         ClusterCommand::Maintenance { node, off, rest } => maintenance(&rest, &node, !off, json).await,
     }
 }

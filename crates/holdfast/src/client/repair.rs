@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures_util::future::join_all;
-use reqwest::Url;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::client::connection::RestArgs;
+use crate::client::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
 use crate::client::print::Printer;
 use crate::client::progress::StatusBoard;
 use crate::client::repair_output::{RepairSummary, SkipReason, node_line, number_at, summarize};
@@ -38,8 +38,6 @@ pub struct RepairArgs {
 const POLL_SOON: Duration = Duration::from_millis(100);
 const POLL: Duration = Duration::from_millis(500);
 const POLLS_SOON: u32 = 10;
-/// Only a frozen node takes longer to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// The client stops waiting for a node that is silent for longer.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 
@@ -95,33 +93,18 @@ async fn find(args: &RepairArgs) -> Result<Vec<RepairingNode>, Failure> {
         )
         .exit(Exit::NotFound));
     }
-    let endpoints_given = args.rest.endpoints()?.into_iter();
-    let reached = join_all(endpoints_given.map(|endpoint| node_at(&args.rest, endpoint))).await;
-    let reached: Vec<(String, Url)> = reached.into_iter().flatten().collect();
-    let endpoint_of = |member: &Value| {
-        let known = reached.iter().find(|(id, _)| text(member, "id") == Some(id.as_str()));
-        let advertised = || text(member, "rest").and_then(|advertised| Url::parse(advertised).ok());
-        known.map(|(_, endpoint)| endpoint.clone()).or_else(advertised)
-    };
+    let endpoints = MemberEndpoints::find(&args.rest).await?;
     let watched = members.into_iter().map(|member| {
-        let rest = endpoint_of(member).map(|endpoint| RestClient::at(&args.rest, vec![endpoint]));
         Ok(RepairingNode {
             name: text(member, "name").unwrap_or("?").to_owned(),
             id: text(member, "id").unwrap_or_default().to_owned(),
-            rest: rest.transpose()?,
+            rest: endpoints.client_of(member)?,
             state: RepairState::Running,
             report: Value::Null,
             answered_at: Instant::now(),
         })
     });
     watched.collect()
-}
-
-/// The id of the node that answers at an endpoint.
-async fn node_at(args: &RestArgs, endpoint: Url) -> Option<(String, Url)> {
-    let rest = RestClient::at(args, vec![endpoint.clone()]).ok()?;
-    let answer = timeout(ANSWER_WITHIN, rest.get(&["cluster"], &[])).await.ok()?.ok()?;
-    Some((text(answer.get("node")?, "id")?.to_owned(), endpoint))
 }
 
 /// A token that one node refuses is refused by all, so that is a failure of the command.

@@ -46,7 +46,7 @@ const PARTS_AT_ONCE: usize = 20_000;
 
 /// How long the gate takes, in message lives (rule G1): two for a message whose sender's clock is
 /// ahead, two for a receiver whose clock is behind, and one to spare.
-const GATE_LIVES: u64 = 5;
+pub(crate) const GATE_LIVES: u64 = 5;
 
 /// An unanswered request is repeated this often before the collection ends.
 const ATTEMPTS_MAX: u32 = 40;
@@ -148,8 +148,18 @@ impl CollectOp {
     fn scan(&mut self, step: &mut GcStep<'_>) -> Progress {
         let wait_ms = step.config.dead_wait_ms;
         let before_ms = step.now.wall_ms.saturating_sub(wait_ms);
-        let (due, next) = step.garbage_due(&step.gc.scan_from, before_ms, PARTS_AT_ONCE);
+        let asked_ms = step.gc.free_asked_us.map(|asked_us| {
+            let ago_ms = step.now.mono_us.saturating_sub(asked_us) / 1_000;
+            step.now.wall_ms.saturating_sub(ago_ms)
+        });
+        let until_ms = before_ms.max(asked_ms.unwrap_or(0));
+        let (due, next) = step.garbage_due(&step.gc.scan_from, until_ms, PARTS_AT_ONCE);
         let is_turn = |(_, place, body): &FiledGarbage| {
+            // An earlier home may not have been asked, so this one does not wait for it. Tombstones
+            // keep their time, because they take hardly any space.
+            if Some(body.since_ms) <= asked_ms && !body.manifest.parts.is_empty() {
+                return true;
+            }
             let (_, homes) = homes_of_garbage(step, place, body);
             let behind = homes.iter().position(|home| *home == step.me()).unwrap_or(0);
             let later_ms = 2 * gate_ms(step) * behind.min(EARLIER_HOMES_MAX) as u64;
@@ -178,6 +188,9 @@ impl CollectOp {
         if !is_all && parts < PARTS_AT_ONCE {
             Progress::Until(step.now.after_ms(SCAN_PAUSE_MS))
         } else if self.candidates.is_empty() {
+            if core::mem::take(&mut step.gc.must_scan_again) {
+                return Progress::Until(step.now.after_ms(SCAN_PAUSE_MS));
+            }
             let life_ms = step.config.message_life_ms;
             finish_collection(step, wait_ms.min(IDLE_MS_MAX).max(life_ms))
         } else {

@@ -1,0 +1,49 @@
+//! Finds the REST endpoint of each member, for commands that every node carries out by itself.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use reqwest::Url;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::client::connection::RestArgs;
+use crate::client::rest::{RestClient, text};
+use crate::failure::Failure;
+
+/// Only a frozen node takes longer to answer.
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+pub struct MemberEndpoints<'a> {
+    args: &'a RestArgs,
+    /// The endpoints that the user gave, each with the id of the node that answers there.
+    given: Vec<(String, Url)>,
+}
+
+impl<'a> MemberEndpoints<'a> {
+    pub async fn find(args: &'a RestArgs) -> Result<Self, Failure> {
+        let asked = args.endpoints()?.into_iter().map(|endpoint| node_at(args, endpoint));
+        let given = join_all(asked).await.into_iter().flatten().collect();
+        Ok(Self { args, given })
+    }
+
+    /// A given endpoint wins, because the advertised one may not be reachable from here.
+    pub fn client_of(&self, member: &Value) -> Result<Option<RestClient>, Failure> {
+        let given = self
+            .given
+            .iter()
+            .find(|(id, _)| text(member, "id") == Some(id.as_str()));
+        let advertised = || text(member, "rest").and_then(|advertised| Url::parse(advertised).ok());
+        let endpoint = given.map(|(_, endpoint)| endpoint.clone()).or_else(advertised);
+        endpoint
+            .map(|endpoint| RestClient::at(self.args, vec![endpoint]))
+            .transpose()
+    }
+}
+
+/// The id of the node that answers at an endpoint.
+async fn node_at(args: &RestArgs, endpoint: Url) -> Option<(String, Url)> {
+    let rest = RestClient::at(args, vec![endpoint.clone()]).ok()?;
+    let answer = timeout(ANSWER_WITHIN, rest.get(&["cluster"], &[])).await.ok()?.ok()?;
+    Some((text(answer.get("node")?, "id")?.to_owned(), endpoint))
+}
