@@ -463,6 +463,29 @@ with check("what is excluded is neither copied nor deleted"):
     assert "big" in keys()
     (WORK / "big-aside").rename(TREE / "big")
 
+with check("sync between buckets copies what differs, with odd keys, too, and refuses prefixes that overlap"):
+    client, sides = harness.s3_client(), (f"hf://{BUCKET}/original", "hf://mirror/copy")
+    client.create_bucket(Bucket="mirror")
+    names = ("plain", "a//b ü+%41?", "/slash")
+    for content in (b"one", b"two"):
+        for name in names:
+            client.put_object(Bucket=BUCKET, Key=f"original/{name}", Body=content, Metadata={"by": "ann"})
+        for name, checksum in (("parts", {}), ("parts-crc", {"ChecksumAlgorithm": "CRC64NVME"})):
+            upload = {"Bucket": BUCKET, "Key": f"original/{name}"}
+            upload["UploadId"] = client.create_multipart_upload(**upload, **checksum, Metadata={"by": "ann"})["UploadId"]
+            part = client.upload_part(**upload, **checksum, PartNumber=1, Body=content)
+            client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+        assert [synced(*sides)["copied"] for _ in range(2)] == [5, 0]
+        for name in (*names, "parts", "parts-crc"):
+            copy = client.get_object(Bucket="mirror", Key=f"copy/{name}")
+            assert (copy["Body"].read(), copy["Metadata"]) == (content, {"by": "ann"}), name
+    assert synced(*sides, "--checksum")["copied"] == 1
+    client.delete_object(Bucket=BUCKET, Key="original/plain")
+    assert [synced(*sides, *flags)["deleted"] for flags in ([], ["--delete"])] == [0, 1]
+    for overlapping in (("hf://mirror/copy", "hf://mirror"), ("hf://mirror", "hf://mirror/copy")):
+        told("sync", *overlapping, "--delete", ok=(2,))
+    assert client.list_objects_v2(Bucket="mirror")["KeyCount"] == 4
+
 with check("nothing is deleted when a side cannot be listed, or is empty by mistake"):
     before = keys()
     (WORK / "empty").mkdir()

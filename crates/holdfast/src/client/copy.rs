@@ -352,11 +352,16 @@ async fn download_file(
     })
 }
 
-async fn copy_object_to(s3: Arc<S3Client>, from: HfUri, to: HfUri) -> Result<Copied, Failure> {
+/// Has the cluster copy an object. Its bytes do not pass this client.
+pub async fn copy_in_cluster(s3: &S3Client, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
     let source = format!("/{}/{}", from.bucket, encode_path(from.object()?));
     let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header("x-amz-copy-source", source);
     let fields = body_text(s3.send(call).await?, "the copy").await?;
-    check_document(&fields, &format!("{from} cannot be copied"))?;
+    check_document(&fields, &format!("{from} cannot be copied"))
+}
+
+async fn copy_object_to(s3: Arc<S3Client>, from: HfUri, to: HfUri) -> Result<Copied, Failure> {
+    copy_in_cluster(&s3, &from, &to).await?;
     let head = s3.send(S3Request::object(Method::Head, &to.bucket, &to.key)).await?;
     let bytes = head
         .headers()

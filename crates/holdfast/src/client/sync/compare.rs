@@ -1,4 +1,4 @@
-//! Decides whether a file and an object are the same.
+//! Decides whether a file and an object, or two objects, are the same.
 //!
 //! If their lengths are equal, the time of the last change decides, which `cp` and `sync` store
 //! with the object (`mtime.rs`). If the object has none, or with `--checksum`, the content decides,
@@ -42,17 +42,7 @@ pub async fn are_same(
     object_info: &FileInfo,
     by: CompareBy,
 ) -> Result<bool, Failure> {
-    let call =
-        S3Request::object(Method::Head, &object.bucket, object.object()?).header("x-amz-checksum-mode", "ENABLED");
-    let response = s3.send(call).await?;
-    let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
-    let head = ObjectHead {
-        mtime: header(mtime::HEADER).and_then(mtime::parse),
-        crc: header("x-amz-checksum-crc64nvme")
-            .filter(|crc| !crc.contains('-'))
-            .map(str::to_owned),
-        etag: header("etag").unwrap_or_default().trim_matches('"').to_owned(),
-    };
+    let head = head_of(s3, object).await?;
     if by == CompareBy::Time
         && let Some(same) = same_time(file_info.changed, &head, object_info)
     {
@@ -68,6 +58,42 @@ pub async fn are_same(
     })?;
     let found = found.map_err(|error| Failure::io(format!("{} cannot be read", file.display()), &error))?;
     Ok(found.unwrap_or(false))
+}
+
+async fn head_of(s3: &S3Client, object: &HfUri) -> Result<ObjectHead, Failure> {
+    let call =
+        S3Request::object(Method::Head, &object.bucket, object.object()?).header("x-amz-checksum-mode", "ENABLED");
+    let response = s3.send(call).await?;
+    let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
+    Ok(ObjectHead {
+        mtime: header(mtime::HEADER).and_then(mtime::parse),
+        crc: header("x-amz-checksum-crc64nvme")
+            .filter(|crc| !crc.contains('-'))
+            .map(str::to_owned),
+        etag: header("etag").unwrap_or_default().trim_matches('"').to_owned(),
+    })
+}
+
+/// Compares two objects of the same length. The ETags decide, unless one is that of an upload in
+/// parts: its copy has another ETag.
+pub async fn is_copy(
+    s3: &S3Client,
+    from: &HfUri,
+    source: &FileInfo,
+    to: &HfUri,
+    target: &FileInfo,
+    by: CompareBy,
+) -> Result<bool, Failure> {
+    let has_parts = |object: &FileInfo| object.etag.contains('-');
+    if source.etag == target.etag || !(has_parts(source) || has_parts(target)) {
+        return Ok(source.etag == target.etag);
+    }
+    let (original, copy) = (head_of(s3, from).await?, head_of(s3, to).await?);
+    if original.crc.is_some() {
+        return Ok(original.crc == copy.crc);
+    }
+    // A copy is in one piece, keeps the metadata, and is younger than its source.
+    Ok(by == CompareBy::Time && !has_parts(target) && original.mtime == copy.mtime && source.changed < target.changed)
 }
 
 /// `None` if the times say nothing.

@@ -79,8 +79,6 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
             if !patterns.includes(path) {
                 continue;
             }
-            // Such a key would silently be missing from the next comparison.
-            path_below(&base, &found.key)?;
             let entry = FileInfo {
                 size: found.size,
                 changed: found.modified.parse::<Timestamp>().ok().map(SystemTime::from),
@@ -93,6 +91,15 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
             return Ok(entries);
         }
     }
+}
+
+/// Whether all keys below a prefix can become files. Any other key would silently be missing from
+/// the next comparison with a directory.
+pub fn check_paths(entries: &FileMap, of: &HfUri) -> Result<(), Failure> {
+    let base = as_folder(&of.key);
+    entries
+        .keys()
+        .try_for_each(|path| path_below(&base, &format!("{base}{path}")).map(drop))
 }
 
 /// Whether all paths can become keys below a prefix.

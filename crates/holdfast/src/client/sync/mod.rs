@@ -1,4 +1,4 @@
-//! `sync`: makes a directory and a prefix equal by copying what differs.
+//! `sync`: makes a directory and a prefix, or two prefixes, equal by copying what differs.
 //!
 //! Both sides are listed completely, then compared, then what differs is copied. With `--delete`,
 //! files that only the target has are deleted last, and only if everything before succeeded. If the
@@ -16,21 +16,22 @@ use serde_json::json;
 
 use crate::byte_size::show_bytes;
 use crate::client::connection::S3Args;
+use crate::client::copy::copy_in_cluster;
 use crate::client::direct::download::ExpectedObject;
 use crate::client::direct::{DirectArgs, TransferStats};
-use crate::client::file_tree::{NO_FILE, join_key};
+use crate::client::file_tree::{NO_FILE, as_folder, join_key};
 use crate::client::mtime;
 use crate::client::print::Printer;
 use crate::client::progress::ProgressBars;
 use crate::client::remove::remove_page;
-use crate::client::sync::compare::{CompareBy, are_same};
+use crate::client::sync::compare::{CompareBy, are_same, is_copy};
 use crate::client::sync::listing::{DirectoryListing, FileInfo, FileMap};
 use crate::client::sync::path_filter::PathFilter;
 use crate::client::transfer::{self, TransferClient};
 use crate::client::uri::{HfUri, PathOrUri};
 use crate::failure::{Changes, Failure};
 
-/// Make a directory and a prefix equal by copying what differs
+/// Copy new and changed files between a folder and a bucket, or between two buckets
 #[derive(Args, Debug)]
 pub struct SyncArgs {
     /// Source: a directory, or hf://BUCKET/PREFIX
@@ -69,6 +70,7 @@ pub struct SyncArgs {
 enum Direction {
     Up { from: PathBuf, to: HfUri },
     Down { from: HfUri, to: PathBuf },
+    Within { from: HfUri, to: HfUri },
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -91,10 +93,14 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
     let direction = match (sync.from, sync.to) {
         (PathOrUri::Path(from), PathOrUri::Uri(to)) => Direction::Up { from, to },
         (PathOrUri::Uri(from), PathOrUri::Path(to)) => Direction::Down { from, to },
+        (PathOrUri::Uri(from), PathOrUri::Uri(to)) => {
+            refuse_overlap(&from, &to)?;
+            Direction::Within { from, to }
+        }
         _ => {
             return Err(Failure::usage(
-                "sync needs a directory on one side and the cluster on the other",
-                "write one side as a path, and the other as hf://BUCKET/PREFIX",
+                "sync needs the cluster on one side, and a directory or the cluster on the other",
+                "write at least one side as hf://BUCKET/PREFIX",
             ));
         }
     };
@@ -146,14 +152,22 @@ impl Syncer {
                 let DirectoryListing { entries, left_out } = listing::of_directory(from, patterns)?;
                 listing::check_keys(&entries, to)?;
                 let target = listing::of_prefix(&self.transfer.s3, to, patterns).await?;
+                listing::check_paths(&target, to)?;
                 Ok((entries, target, left_out))
             }
             Direction::Down { from, to } => {
                 let source = listing::of_prefix(&self.transfer.s3, from, patterns).await?;
+                listing::check_paths(&source, from)?;
                 let target = match std::fs::symlink_metadata(to) {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => FileMap::new(),
                     _ => listing::of_directory(to, patterns)?.entries,
                 };
+                Ok((source, target, Vec::new()))
+            }
+            Direction::Within { from, to } => {
+                let source = listing::of_prefix(&self.transfer.s3, from, patterns).await?;
+                listing::check_keys(&source, to)?;
+                let target = listing::of_prefix(&self.transfer.s3, to, patterns).await?;
                 Ok((source, target, Vec::new()))
             }
         }
@@ -199,12 +213,25 @@ impl Syncer {
         let look = move |(path, source, target): (String, FileInfo, FileInfo)| {
             let (direction, s3) = (direction.clone(), Arc::clone(&s3));
             async move {
-                let (file, object) = direction.file_and_object(&path);
-                let (of_file, of_object) = match direction {
-                    Direction::Up { .. } => (&source, &target),
-                    Direction::Down { .. } => (&target, &source),
+                let same = match &direction {
+                    Direction::Up { from, to } => {
+                        are_same(&s3, &from.join(&path), &source, &object_at(to, &path), &target, by).await?
+                    }
+                    Direction::Down { from, to } => {
+                        are_same(&s3, &to.join(&path), &target, &object_at(from, &path), &source, by).await?
+                    }
+                    Direction::Within { from, to } => {
+                        is_copy(
+                            &s3,
+                            &object_at(from, &path),
+                            &source,
+                            &object_at(to, &path),
+                            &target,
+                            by,
+                        )
+                        .await?
+                    }
                 };
-                let same = are_same(&s3, &file, of_file, &object, of_object, by).await?;
                 Ok((path, source, same))
             }
         };
@@ -280,7 +307,7 @@ impl Syncer {
             )))
         };
         match &self.direction {
-            Direction::Up { to, .. } => {
+            Direction::Up { to, .. } | Direction::Within { to, .. } => {
                 // S3's limit for one request.
                 for page in paths.chunks(1_000) {
                     let keys: Vec<String> = page.iter().map(|path| join_key(&to.key, path)).collect();
@@ -353,15 +380,23 @@ impl Syncer {
     }
 }
 
-impl Direction {
-    fn file_and_object(&self, path: &str) -> (PathBuf, HfUri) {
-        let (directory, uri) = match self {
-            Self::Up { from, to } => (from, to),
-            Self::Down { from, to } => (to, from),
-        };
-        (directory.join(path), uri.with_key(join_key(&uri.key, path)))
-    }
+fn object_at(prefix: &HfUri, path: &str) -> HfUri {
+    prefix.with_key(join_key(&prefix.key, path))
+}
 
+/// Otherwise each run would copy the last run's copies, or `--delete` would delete the source.
+fn refuse_overlap(from: &HfUri, to: &HfUri) -> Result<(), Failure> {
+    let (source, target) = (as_folder(&from.key), as_folder(&to.key));
+    if from.bucket == to.bucket && (source.starts_with(&target) || target.starts_with(&source)) {
+        return Err(Failure::usage(
+            format!("{from} and {to} overlap"),
+            "sync to another prefix or bucket",
+        ));
+    }
+    Ok(())
+}
+
+impl Direction {
     async fn copy(
         &self,
         transfer: &TransferClient,
@@ -369,10 +404,18 @@ impl Direction {
         entry: &FileInfo,
         progress: &crate::client::progress::Progress,
     ) -> Result<TransferStats, Failure> {
-        let (file, object) = self.file_and_object(path);
         match self {
-            Self::Up { .. } => transfer.put(&file, &object, progress).await,
-            Self::Down { .. } => {
+            Self::Up { from, to } => transfer.put(&from.join(path), &object_at(to, path), progress).await,
+            Self::Within { from, to } => {
+                copy_in_cluster(&transfer.s3, &object_at(from, path), &object_at(to, path)).await?;
+                progress.advance(entry.size);
+                Ok(TransferStats {
+                    bytes: entry.size,
+                    ..TransferStats::default()
+                })
+            }
+            Self::Down { from, to } => {
+                let (file, object) = (to.join(path), object_at(from, path));
                 let wanted = ExpectedObject {
                     size: entry.size,
                     etag: entry.etag.clone(),
