@@ -8,6 +8,7 @@ import hmac
 import json
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, closing
 from email.header import decode_header, make_header
 from itertools import product
 from urllib.parse import parse_qsl, unquote
@@ -289,6 +290,32 @@ def _(s3: Client) -> None:
     submit(s3, sign(s3, {}, [["content-length-range", 0, len(data) - 1]]), "400 EntityTooLarge", data)
     response = submit(s3, sign(s3, {}, [["content-length-range", len(data), len(data)]]), data=data)
     assert response.headers["etag"] == etag(data)
+
+
+@cases("fields that ${filename} makes too long are refused, and the file stays as it is")
+def _(s3: Client) -> None:
+    post(s3, encode(sign(s3) | {"x-ignore-a": "${filename}" * 5_000}, filename="n" * 50_000)).expect("400 MalformedPOSTRequest")
+    submit(s3, sign(s3), data=b"${filename}")
+
+
+@cases("a small form that grows by ${filename} needs room in the memory for forms")
+def _(s3: Client) -> None:
+    growing = encode(sign(s3) | {f"x-ignore-{name}": "${filename}" * 50 for name in "abc"}, filename="n" * 1_000)
+
+    def until(status: int) -> None:
+        deadline = time.monotonic() + 10
+        while post(s3, growing).status != status:
+            assert time.monotonic() < deadline, f"the form never gets {status}"
+
+    with ExitStack() as unfinished:
+        # Each of these forms reserves 1 MiB of the 64.
+        for _ in range(64):
+            connection = unfinished.enter_context(closing(Client(s3.url, s3.bucket).connection))
+            headers = {"content-type": FORM_TYPE, "content-length": str(MIB)}
+            connection.request("POST", f"/{s3.bucket}", part("x-ignore-a", b"a" * 40_000) * 2, headers)
+        until(503)
+        submit(s3, sign(s3))
+    until(204)
 
 
 harness.finish()

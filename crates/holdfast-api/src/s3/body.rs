@@ -121,6 +121,9 @@ pub(super) async fn read_form_fields<'a>(
     let receive = async {
         loop {
             if let Some(fields) = reader.feed(pieces.try_next().await?.as_deref())? {
+                if memory.is_none() {
+                    memory = budget.reserve_now(fields.bytes())?;
+                }
                 return Ok(Box::new(OpenForm {
                     fields,
                     reader,

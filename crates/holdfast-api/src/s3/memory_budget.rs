@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_s3::error::ErrorCode::SlowDown;
-use holdfast_s3::error::S3Result;
+use holdfast_s3::error::{S3Error, S3Result};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -32,9 +32,19 @@ impl MemoryBudget {
         }
         match tokio::time::timeout(WAIT_MAX, self.0.acquire_many(bytes as u32)).await {
             Ok(Ok(permit)) => Ok(Some(permit)),
-            _ => {
-                Err(SlowDown.because("Too many large documents are being read; nothing was changed. Please try again."))
-            }
+            _ => Err(exhausted()),
         }
     }
+
+    /// For bytes that are in memory already. A request that waited would hold them uncounted.
+    pub(super) fn reserve_now(&self, bytes: usize) -> S3Result<Reservation<'_>> {
+        if bytes <= SMALL_BYTES_MAX {
+            return Ok(None);
+        }
+        self.0.try_acquire_many(bytes as u32).map(Some).map_err(|_| exhausted())
+    }
+}
+
+fn exhausted() -> S3Error {
+    SlowDown.because("Too many large documents are being read; nothing was changed. Please try again.")
 }

@@ -12,7 +12,6 @@ mod rest;
 mod rest_inputs;
 mod revocation;
 mod s3_bodies;
-mod s3_forms;
 mod s3_objects;
 mod server;
 mod sign;

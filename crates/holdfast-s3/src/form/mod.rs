@@ -69,6 +69,12 @@ impl FormFields {
         Ok(Self(fields))
     }
 
+    /// The size of all names and values. With `${filename}` that can be far more than was sent.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
