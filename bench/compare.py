@@ -1,7 +1,8 @@
 """Measures the CPU of several programs in turn: builds of Holdfast, and MinIO.
 
 Each turn starts fresh servers on loopback, runs `holdfast-bench` against them, and removes
-their data. The result is the median of the rounds. bench/README.md says what each setup stores.
+their data. The result is the median of the rounds, and of each round's ratio to the first program.
+bench/README.md says what each setup stores.
 """
 
 import argparse
@@ -72,12 +73,18 @@ def measure(program: str, options: argparse.Namespace) -> dict[str, float]:
     with tempfile.TemporaryDirectory(prefix="holdfast-compare-") as data, start(program, Path(data), ports) as access:
         report = Path(data) / "report.json"
         command = [options.bench, *access, "--keys=1000", "--idle-after=0", "--large-mib-max=1024", f"--seconds={options.seconds}"]
-        command += [f"--step={step}" for step in ["load", *FIGURES]]
+        command += [f"--step={step}" for step in ["load", *options.step]]
         subprocess.run([*command, "--json", str(report)], check=True, stdout=subprocess.DEVNULL)
         steps = {step["name"]: step["server"] for step in json.loads(report.read_text())["steps"]}
     # The next program shall not pay for the removal of these files.
     os.sync()
-    return {step: steps[step][figure] for step, figure in FIGURES.items()}
+    return {step: steps[step][FIGURES[step]] for step in options.step}
+
+
+def print_row(name: str, rounds: list[dict[str, float]]) -> None:
+    columns = [[figures[step] for figures in rounds] for step in rounds[0]]
+    cells = [f"{statistics.median(column):.3f} ({min(column):.3f} to {max(column):.3f})" for column in columns]
+    print(f"| {name} | {' | '.join(cells)} |")
 
 
 def main() -> None:
@@ -87,16 +94,22 @@ def main() -> None:
     parser.add_argument("--bench", default="target/release/holdfast-bench")
     for name, default in {"nodes": 3, "rounds": 3, "seconds": 4, "port-base": 23400}.items():
         parser.add_argument(f"--{name}", type=int, default=default)
+    parser.add_argument("--step", action="append", choices=FIGURES, help="only this step; may be repeated")
     options = parser.parse_args()
+    options.step = options.step or list(FIGURES)
     results: dict[str, list[dict[str, float]]] = {program: [] for program in [*options.holdfast, options.minio] if program}
-    for _ in range(options.rounds):
-        for program, rounds in results.items():
-            rounds.append(measure(program, options))
-    print(f"| nodes or drives: {options.nodes} | put 4 KiB, ms | get 4 KiB, ms | put 64 MiB, s/GiB | get 64 MiB, s/GiB |\n| --- |{' ---: |' * 4}")
+    for number in range(options.rounds):
+        # The order alternates, so that no program always follows the same one.
+        for program in reversed(results) if number % 2 else results:
+            results[program].append(measure(program, options))
+    heads = [f"{step}, {'ms' if FIGURES[step] == SMALL else 's/GiB'}" for step in options.step]
+    print(f"| nodes or drives: {options.nodes} | {' | '.join(heads)} |\n| --- |{' ---: |' * len(heads)}")
     for program, rounds in results.items():
-        columns = [[figures[step] for figures in rounds] for step in FIGURES]
-        cells = [f"{statistics.median(column):.3f} ({min(column):.3f} to {max(column):.3f})" for column in columns]
-        print(f"| {Path(program).name} | {' | '.join(cells)} |")
+        print_row(Path(program).name, rounds)
+    first, *others = results
+    for program in others:
+        ratios = [{step: own[step] / base[step] for step in own} for own, base in zip(results[program], results[first])]
+        print_row(f"{Path(program).name} / {Path(first).name}", ratios)
 
 
 if __name__ == "__main__":
