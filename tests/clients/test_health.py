@@ -94,11 +94,19 @@ if subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", WORK]).ret
     finish()
 
 (STORE / "BALLAST").unlink(missing_ok=True)
-ON_SMALL_DISK = 'cp -a "$0" store && mount -t tmpfs -o size=128m tmpfs "$0" && cp -a store/. "$0" && exec "$@" >start.log 2>&1'
-run("unshare", "-rm", "sh", "-c", ON_SMALL_DISK, STORE, nodes.BINARY, "dev", "start-node", SMALL, "--data", nodes.DATA)
+ON_FULL_DISK = """cp -a "$0" data && mount -t tmpfs -o size=128m tmpfs "$0" && cp -a data/. "$0" || exit
+head -c 128M /dev/zero >"$0/store/other" 2>/dev/null; exec "$@" >start.log 2>&1"""
+start = [nodes.BINARY, "dev", "start-node", str(SMALL), "--data", nodes.DATA]
+starting = subprocess.Popen(["unshare", "-rm", "sh", "-c", ON_FULL_DISK, STORE.parent, *start], cwd=WORK)
+until(lambda: "this node restarts until it has room" in Path(nodes.DATA, f"node-{SMALL}/log").read_text())
 pid = json.loads(Path(nodes.DATA, f"node-{SMALL}/process.json").read_text())["pid"]
 disk = Path(f"/proc/{pid}/root{STORE}")
 assert shutil.disk_usage(disk).total == 128 << 20, "only the small disk may be filled"
+
+with check("a node that starts on a full disk comes back by itself when there is room"):
+    (disk / "other").unlink()
+    assert starting.wait(timeout=40) == 0
+    until(lambda: put("kept"))
 
 
 def fill() -> None:

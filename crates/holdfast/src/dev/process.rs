@@ -36,11 +36,12 @@ impl NodeProcess {
         })
     }
 
-    /// Whether the process still runs the node with this configuration.
+    /// Whether the process still runs the node with this configuration. A node that restarts by
+    /// itself has no command line for a moment, while the kernel loads the program again.
     pub fn runs(&self, config: &Path) -> bool {
         self.boot_id == boot_id()
             && start_ticks(self.pid) == Some(self.start_ticks)
-            && command_line(self.pid).is_some_and(|line| names_config(&line, config))
+            && command_line(self.pid).is_some_and(|line| line.is_empty() || names_config(&line, config))
     }
 
     /// Sends a signal. A process that has ended is ignored.
