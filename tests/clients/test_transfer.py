@@ -24,6 +24,7 @@ import urllib.request
 from pathlib import Path
 
 import harness
+import s3_wire
 from harness import MIB, REST_ENDPOINTS, S3_ENDPOINTS, check, file_digest, random_bytes, run, write_file
 from nodes import BINARY, kill, start
 
@@ -473,7 +474,8 @@ with check("sync between buckets copies what differs, with odd keys, too, and re
         for name, checksum in (("parts", {}), ("parts-crc", {"ChecksumAlgorithm": "CRC64NVME"})):
             upload = {"Bucket": BUCKET, "Key": f"original/{name}"}
             upload["UploadId"] = client.create_multipart_upload(**upload, **checksum, Metadata={"by": "ann"})["UploadId"]
-            part = client.upload_part(**upload, **checksum, PartNumber=1, Body=content)
+            sums = {"ChecksumCRC64NVME": s3_wire.checksum("CRC64NVME", content)} if checksum else {}
+            part = client.upload_part(**upload, **sums, PartNumber=1, Body=content)
             client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
         assert [synced(*sides)["copied"] for _ in range(2)] == [5, 0]
         for name in (*names, "parts", "parts-crc"):
