@@ -212,6 +212,9 @@ impl PeerOutbox {
                 }
             }
             self.small_ready.notified().await;
+            // tokio runs a woken task next, which would send each message in a system call of its
+            // own. The tasks that are ready add their messages first. An idle node has none.
+            tokio::task::yield_now().await;
         }
     }
 
