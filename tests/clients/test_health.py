@@ -11,6 +11,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,10 @@ from harness import ADMIN_TOKEN, REST_ENDPOINTS, WORK, check, finish, random_byt
 from monitoring import assert_firing, roomy, scrape
 
 SMALL = 2
+LARGE, LATER = 32 << 20, 2 << 20
+# Five message lives, as `SETTINGS` in xtask/src/clients.rs has them.
+GATE_S = 5
+WELL = "No write waits for a node, and no damage is known."
 STORE = next(Path(nodes.DATA, f"node-{SMALL}").glob("**/store"))
 
 
@@ -34,11 +39,11 @@ def rest(method: str, path: str, body: bytes | None = None, node: int = 0) -> tu
         return 0, None
 
 
-def until(condition: Callable[[], object]) -> None:
+def until(condition: Callable[[], object], pause_s: float = 0.1) -> None:
     deadline = time.monotonic() + 40
     while not condition():
         assert time.monotonic() < deadline, nodes.status(0)
-        time.sleep(0.1)
+        time.sleep(pause_s)
 
 
 def cluster(verb: str, exit_code: int = 0) -> str:
@@ -48,6 +53,10 @@ def cluster(verb: str, exit_code: int = 0) -> str:
 def says(text: str, exit_code: int) -> None:
     until(lambda: text in rest("GET", "/v1/cluster")[1]["sentence"])
     assert text in cluster("status", exit_code)
+
+
+def chunk_bytes(store: Path) -> int:
+    return sum(segment.stat().st_blocks * 512 for segment in store.glob("segments/*.seg"))
 
 
 def put(key: str) -> bool:
@@ -70,16 +79,34 @@ with check("with one node of three down, the sentence counts the copies, and the
     says("New objects have 2 copies instead of 3 until it is back.", 4)
     assert_firing(roomy(scrape()), {"HoldfastMemberDown", "HoldfastCopiesMissing"})
 
+with check("the sentence is not green before the node that returned holds what it missed"):
+    assert rest("PUT", "/v1/buckets/usual/objects/large", random_bytes(LARGE))[0] in (200, 201)
+    with ThreadPoolExecutor() as pool:
+        started = pool.submit(nodes.start, SMALL)
+        # The level would also depend on how full the disk of this machine is.
+        until(lambda: WELL in rest("GET", "/v1/cluster")[1]["sentence"], pause_s=0.005)
+        assert chunk_bytes(STORE) >= LARGE
+        started.result()
+    nodes.stop(SMALL)
+
 if subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", WORK]).returncode != 0:
     print("     SKIPPED no mount namespace is allowed here: NOTHING was proved about full disks")
     finish()
 
 (STORE / "BALLAST").unlink(missing_ok=True)
-ON_SMALL_DISK = 'cp -a "$0" store && mount -t tmpfs -o size=128m tmpfs "$0" && cp -a store/. "$0" && exec "$@" >start.log 2>&1'
-run("unshare", "-rm", "sh", "-c", ON_SMALL_DISK, STORE, nodes.BINARY, "dev", "start-node", SMALL, "--data", nodes.DATA)
+ON_FULL_DISK = """cp -a "$0" data && mount -t tmpfs -o size=128m tmpfs "$0" && cp -a data/. "$0" || exit
+head -c 128M /dev/zero >"$0/store/other" 2>/dev/null; exec "$@" >start.log 2>&1"""
+start = [nodes.BINARY, "dev", "start-node", str(SMALL), "--data", nodes.DATA]
+starting = subprocess.Popen(["unshare", "-rm", "sh", "-c", ON_FULL_DISK, STORE.parent, *start], cwd=WORK)
+until(lambda: "this node restarts until it has room" in Path(nodes.DATA, f"node-{SMALL}/log").read_text())
 pid = json.loads(Path(nodes.DATA, f"node-{SMALL}/process.json").read_text())["pid"]
 disk = Path(f"/proc/{pid}/root{STORE}")
 assert shutil.disk_usage(disk).total == 128 << 20, "only the small disk may be filled"
+
+with check("a node that starts on a full disk comes back by itself when there is room"):
+    (disk / "other").unlink()
+    assert starting.wait(timeout=40) == 0
+    until(lambda: put("kept"))
 
 
 def fill() -> None:
@@ -125,10 +152,30 @@ with check("when a second node stops, the sentence says that writes fail, and de
         status, answer = rest("DELETE", f"/v1/buckets/usual/objects/{key}", node=node)
         assert status == 200, answer
     keys = {one["key"] for one in rest("GET", "/v1/buckets/usual/objects")[1]["objects"]}
-    assert keys - {"more"} == {"kept"}, keys
+    assert keys - {"more"} == {"kept", "large"}, keys
 
 with check("with room again, the node takes writes and sets space aside"):
     (disk / "other").unlink()
     until(lambda: put("again") and (disk / "BALLAST").exists())
+
+with check("free-space refuses while a node is down"):
+    cluster("free-space", 4)
+    nodes.start(1)
+    says("All 3 nodes up.", 0)
+
+with check("free-space gives a full disk room after the gate, and spares what is deleted later"):
+    assert rest("PUT", "/v1/buckets/usual/objects/later?w=3", random_bytes(LATER))[0] in (200, 201)
+    with open(disk / "other", "wb") as other:
+        os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(disk).free - (4 << 20))
+    says("The disk of node-2 is full", 4)
+    assert rest("DELETE", "/v1/buckets/usual/objects/large?w=3")[0] == 200
+    began, told = time.monotonic(), cluster("free-space")
+    assert all(words in told for words in ("node-2 frees 32", f"about {GATE_S} s", "may break")), told
+    assert rest("DELETE", "/v1/buckets/usual/objects/later?w=3")[0] == 200
+    until(lambda: shutil.disk_usage(disk).free > LARGE // 2)
+    assert time.monotonic() - began >= GATE_S
+    until(lambda: put("freed"))
+    time.sleep(GATE_S + 1)
+    assert LATER <= chunk_bytes(disk) < LARGE
 
 finish()

@@ -13,6 +13,7 @@ mod chord;
 mod chunks;
 mod cluster;
 mod events;
+mod free_space;
 mod health;
 mod inputs;
 mod json;
@@ -57,7 +58,7 @@ use crate::operations::Backend;
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, TlsReloader};
-use crate::watch::ClusterWatch;
+use crate::watch::{ClusterWatch, WatchState};
 pub(crate) use authentication::RestAuthenticator;
 pub(crate) use buckets::document;
 pub(crate) use cluster::{view_json, why_name};
@@ -80,6 +81,8 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-requ
 /// The REST service.
 pub struct RestApp {
     router: Router<()>,
+    /// gRPC judges the cluster by the same reports.
+    pub(crate) watch: Arc<WatchState>,
     authenticator: Arc<RestAuthenticator>,
     s3_port: OtherPort,
     header_bytes_max: usize,
@@ -112,6 +115,7 @@ impl RestApp {
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
         });
         Self {
+            watch: Arc::clone(shared.watch.state()),
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
             authenticator,
             s3_port: OtherPort::s3(config),
@@ -247,6 +251,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("keys"), _) => "keys",
         (Some("orphans"), _) => "orphans",
         (Some("repair"), _) => "repair",
+        (Some("free-space"), _) => "free-space",
         (Some("layout"), _) => "layout",
         (Some("stats"), _) => "stats",
         (Some("cluster"), _) if head.uri.path() == "/v1/cluster/stream" => "stream",
@@ -305,6 +310,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(stats::read))
         .routes(routes!(cluster::begin_maintenance, cluster::end_maintenance))
         .routes(routes!(repair::report, repair::begin))
+        .routes(routes!(free_space::begin))
         .routes(routes!(keys::list, keys::create))
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))

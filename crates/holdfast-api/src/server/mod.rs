@@ -73,6 +73,9 @@ pub trait NodeControl: Send + Sync {
     fn rounds(&self) -> RoundStats;
     /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read.
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
+    /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
+    /// that takes, in milliseconds.
+    fn free_space(&self) -> u64;
     /// The homes of a chunk, in order of preference.
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId>;
     /// The message authentication code of a grant. Only members can compute it.

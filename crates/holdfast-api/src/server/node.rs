@@ -88,6 +88,7 @@ impl Server for NodeServer {
             checked: node.disk_health(),
             soundness: node.trust(),
             load: node.load(),
+            not_caught_up: node.not_caught_up(),
         }
     }
 
@@ -138,6 +139,10 @@ impl NodeControl for NodeServer {
 
     fn start_repair(&self) {
         self.running.start_repair();
+    }
+
+    fn free_space(&self) -> u64 {
+        self.running.free_space()
     }
 
     fn repair_report(&self) -> RepairReport {

@@ -103,6 +103,12 @@ impl RunningNode {
         self.inner.lock_core().node.hints()
     }
 
+    /// Members with which this node has not caught up since one of the two was away.
+    #[must_use]
+    pub fn not_caught_up(&self) -> Vec<NodeId> {
+        self.inner.lock_core().node.not_caught_up()
+    }
+
     /// Whole seconds since a timestamp of the core, which counts microseconds since the start.
     #[must_use]
     pub fn seconds_since(&self, mono_us: u64) -> u64 {
@@ -126,6 +132,15 @@ impl RunningNode {
     pub fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
         let core = self.inner.lock_core();
         core.node.orphans(&core.engine).ok()
+    }
+
+    /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
+    /// that takes, in milliseconds.
+    #[must_use]
+    pub fn free_space(&self) -> u64 {
+        let wait_ms = self.inner.lock_core().node.free_space(self.inner.now());
+        self.inner.feed(Input::Timer);
+        wait_ms
     }
 
     /// Measures the disk without locking the core.
