@@ -525,7 +525,8 @@ def conflicts(opened):
             s3_client().put_object(Bucket="carts", Key="ben-1.txt", Body=b"older")
             decide("ben.txt")
             page.get_by_role("button", name="Keep 2 versions").click()
-            page.get_by_role("link", name="ben-2.txt").wait_for()
+            page.get_by_role("link", name="ben-3.txt").wait_for()
+            assert "status of 412" in opened.complaints.pop(), "a condition, and no look, found the name taken"
             decide("carl.txt")
             page.get_by_label("What they make together").fill("apples\nplums\nbread\nmilk\n")
             page.get_by_role("button", name="Write it").click()
