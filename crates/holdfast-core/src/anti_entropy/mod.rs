@@ -55,6 +55,8 @@ pub(crate) struct AntiEntropy {
     /// Members with which a comparison is running.
     comparing: BTreeSet<NodeId>,
     catch_up: CatchUp,
+    /// The disk was full at the last look.
+    was_full: bool,
     /// Comparisons with a member since its chunks were compared, too. No entry: the member has been
     /// away since.
     compared_without_chunks: BTreeMap<NodeId, u8>,

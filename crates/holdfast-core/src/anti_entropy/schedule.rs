@@ -23,6 +23,18 @@ impl AntiEntropyStep<'_> {
         }
     }
 
+    /// A full disk refuses writes, so a node that has room again is like one that has been away.
+    pub(crate) fn catch_up_after_full_disk(&mut self) {
+        let is_full = self.storage.is_full();
+        if core::mem::replace(&mut self.anti_entropy.was_full, is_full) && !is_full {
+            for member in self.layout().members() {
+                if member.id != self.me() && self.is_up(member.id) {
+                    self.catch_up_with(member.id);
+                }
+            }
+        }
+    }
+
     /// Begins a comparison with the next member in turn, if one is due (rule A1).
     pub(crate) fn compare_if_due(&mut self) {
         if !self.disk_trust().is_confirmed() {

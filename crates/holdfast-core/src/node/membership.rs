@@ -146,6 +146,7 @@ impl Turn<'_> {
 
     pub(super) fn timer(&mut self) {
         self.wake_due();
+        self.step.catch_up_after_full_disk();
         let step = self.step.replica();
         step.membership.gossip.timer(step.clock, step.effects);
         self.apply_gossip_verdicts();

@@ -14,7 +14,6 @@ use holdfast_core::registry::{Registry, RegistryEntry};
 
 use crate::client::CachedKey;
 
-
 /// A key expires after this long. That matters only while no majority answers.
 const KEYS_EXPIRE_AFTER: Duration = Duration::from_secs(60);
 /// Keys that are remembered.
@@ -73,7 +72,6 @@ impl RegistryCache {
             return CachedKey::Unknown;
         };
         match now.saturating_duration_since(*as_of) {
-            
             age if age < KEYS_EXPIRE_AFTER => CachedKey::Known(key.clone()),
             _ => CachedKey::Expired,
         }

@@ -228,3 +228,15 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     assert!(cluster.nodes.iter().all(|(node, _)| node.not_caught_up().is_empty()));
     assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
 }
+
+#[test]
+fn a_node_catches_up_when_its_disk_has_room_again() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.nodes[2].1.exhaust();
+    put_all(&mut cluster, 0..10);
+    cluster.pass_ms(30_000);
+    assert_eq!(rows(&cluster, 2, Space::Rows).len(), 0);
+    cluster.nodes[2].1.set_full(false);
+    cluster.pass_ms(5_000);
+    assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
+}

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use holdfast_core::bucket::{Bucket, BucketState, Conflict};
-use holdfast_core::content::StoredBody;
-use holdfast_core::ids::{ObjectKey, SYSTEM_BUCKET};
+use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::ids::{ObjectKey, PartId, SYSTEM_BUCKET};
 use holdfast_core::place::Place;
 use holdfast_core::planted::Planted;
 use holdfast_core::registry::{RegistryEntry, bucket_row_key, system_settings};
@@ -134,4 +134,40 @@ fn outlives_its_tombstone(planted: Option<Planted>) -> bool {
 fn a_deletion_from_the_future_hides_nothing_written_after_it() {
     assert!(outlives_its_tombstone(None));
     assert!(!outlives_its_tombstone(Some(Planted::DoomedByTombstone)));
+}
+
+#[test]
+fn freeing_space_skips_the_hour_but_not_the_gate() {
+    for (planted, passes_gate) in [(None, true), (Some(Planted::GateLeftOut), false)] {
+        let mut cluster = with_bucket(3, planted);
+        let Request::Put(small) = put(settings(3), key("k")) else {
+            unreachable!()
+        };
+        let part = ManifestPart {
+            id: PartId(7),
+            number: 1,
+            size: 1,
+            chunk_bytes: 1,
+            checksums: Vec::new(),
+        };
+        let body = StoredBody::Chunked {
+            manifest: Manifest { parts: vec![part] },
+            commit_deadline_ms: u64::MAX,
+        };
+        let value = PutValue::Object {
+            etag: "large".into(),
+            headers: Vec::new(),
+            body,
+        };
+        cluster.ask_as(1, 0, Request::Put(Put { value, ..small }));
+        delete(&mut cluster, 0, 3);
+        let is_kept_after = |cluster: &mut SmallCluster, minutes: u64| {
+            cluster.pass_ms(minutes * 60_000);
+            cluster.nodes[1].0.garbage().bytes > 0
+        };
+        assert!(is_kept_after(&mut cluster, 10));
+        cluster.free_space(1);
+        assert_eq!(is_kept_after(&mut cluster, 4), passes_gate);
+        assert!(!is_kept_after(&mut cluster, 2));
+    }
 }

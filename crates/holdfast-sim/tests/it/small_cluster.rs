@@ -245,6 +245,11 @@ impl SmallCluster {
         self.feed(at, Input::Repair);
     }
 
+    /// An operator asks a node for the space of deleted bodies.
+    pub(crate) fn free_space(&mut self, at: usize) {
+        self.nodes[at].0.free_space(self.now);
+    }
+
     /// A node notices that it cannot reach another.
     pub(crate) fn lose(&mut self, at: usize, other: usize) {
         self.feed(at, Input::PeerDown(node_at(other)));

@@ -76,7 +76,7 @@ pub struct NodeSettings {
     /// Settled when the node joins its cluster.
     #[arg(long, env = "HOLDFAST_HOST", value_name = "HOST", help_heading = "Cluster")]
     pub host: Option<String>,
-    /// How much this node is willing to store, for example 2TB. Nodes get data in proportion to it
+    /// The capacity of this node, for example 2TB. Nodes get data in proportion to it
     /// [default: the size of the disk]
     ///
     /// Settled when the node joins its cluster.
