@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::bucket::KeyState;
+use holdfast_core::bucket::{AccessKey, KeyState};
 use holdfast_s3::error::{ErrorCode, S3Error};
 use holdfast_s3::signature::{SignedPayload, v4};
 use holdfast_s3::url::Parameters;
@@ -12,12 +12,15 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use crate::clock::now_ms;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, RequestSource};
 use crate::problem::{ApiResult, Problem};
-use crate::serve::ApiConfig;
+use crate::serve::{ApiConfig, ConnectionInfo};
 
 /// Principal of a request that carries the admin token.
 pub(crate) const ADMIN: &str = "admin";
+
+/// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
+const KEY_NAMED_ADMIN: &str = "key/admin";
 
 /// Verifies the credentials of a request.
 #[derive(Clone)]
@@ -25,16 +28,8 @@ pub(crate) struct Authenticator {
     backend: Arc<Backend>,
     admin_token: Option<blake3::Hash>,
     root_key_id: Option<String>,
+    is_tls: bool,
     pub(crate) recheck_interval: Duration,
-}
-
-/// An authenticated client.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Caller {
-    /// An access key id, or `admin`.
-    pub(crate) principal: String,
-    /// Whether it may manage access keys, mark members and repair nodes.
-    pub(crate) manages_keys: bool,
 }
 
 impl Authenticator {
@@ -43,6 +38,7 @@ impl Authenticator {
             backend,
             admin_token: config.admin_token.as_ref().map(|token| blake3::hash(token.as_bytes())),
             root_key_id: config.root_key_id.clone(),
+            is_tls: config.tls.is_some(),
             recheck_interval: config.limits.recheck_interval,
         }
     }
@@ -64,27 +60,42 @@ impl Authenticator {
         Ok(hash == blake3::hash(token.as_bytes()))
     }
 
-    pub(crate) fn manages_keys(&self, principal: &str) -> bool {
-        principal == ADMIN || self.root_key_id.as_deref() == Some(principal)
+    pub(crate) fn source(&self, request: &Parts, connection: &ConnectionInfo) -> RequestSource {
+        RequestSource::new(connection.remote.ip(), self.is_tls, &request.headers)
     }
 
-    /// Whether a principal that was authenticated earlier may still send requests.
-    pub(crate) async fn is_enabled(&self, principal: &str) -> ApiResult<bool> {
-        if principal == ADMIN {
-            return Ok(true);
+    /// The client that has proved to have this key.
+    pub(crate) fn key_holder(&self, key: AccessKey, source: RequestSource) -> Caller {
+        Caller {
+            manages_keys: self.root_key_id.as_ref() == Some(&key.id),
+            principal: key.id,
+            policy: key.policy,
+            source,
         }
-        let key = self.backend.client.access_key(principal).await?;
-        Ok(key.is_some_and(|key| key.state == KeyState::Enabled))
     }
 
-    /// Resolves when a new request of this caller would be refused. An endless response ends then.
+    /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
+    /// disabled or deleted.
+    pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> ApiResult<Option<Caller>> {
+        let id = match subject {
+            ADMIN => return Ok(Some(Caller::admin(source))),
+            KEY_NAMED_ADMIN => ADMIN,
+            id => id,
+        };
+        let key = self.backend.client.access_key(id).await?;
+        let key = key.filter(|key| key.state == KeyState::Enabled);
+        Ok(key.map(|key| self.key_holder(key, source)))
+    }
+
+    /// Resolves when this caller may no longer watch the cluster. An endless response ends then.
     /// The signature is not checked again, because it is valid for some minutes only.
     pub(crate) async fn revoked(self, caller: Caller) -> Problem {
         loop {
             tokio::time::sleep(self.recheck_interval).await;
-            match self.is_enabled(&caller.principal).await {
-                Ok(true) => {}
-                Ok(false) => return denied("the access key was disabled or deleted"),
+            match self.resume(caller.subject(), caller.source.clone()).await {
+                Ok(Some(now)) if now.is_limited() => return Problem::limited_key(),
+                Ok(Some(_)) => {}
+                Ok(None) => return denied("the access key was disabled or deleted"),
                 Err(problem) => return problem,
             }
         }
@@ -92,7 +103,7 @@ impl Authenticator {
 
     /// Verifies the credentials in a request's head. The caller compares the signed hash of the
     /// body once the body has arrived.
-    pub(crate) async fn verify(&self, request: &Parts) -> ApiResult<(Caller, SignedPayload)> {
+    pub(crate) async fn verify(&self, request: &Parts, source: RequestSource) -> ApiResult<(Caller, SignedPayload)> {
         let Some(value) = request.headers.get(AUTHORIZATION) else {
             return Err(Problem::new(
                 StatusCode::UNAUTHORIZED,
@@ -106,11 +117,7 @@ impl Authenticator {
             .map_err(|_| denied("the Authorization header is not text"))?;
         if let Some(token) = value.strip_prefix("Bearer ") {
             return if self.is_admin_token(token.trim())? {
-                let caller = Caller {
-                    principal: ADMIN.to_owned(),
-                    manages_keys: true,
-                };
-                Ok((caller, SignedPayload::Unsigned))
+                Ok((Caller::admin(source), SignedPayload::Unsigned))
             } else {
                 Err(Problem::new(
                     StatusCode::FORBIDDEN,
@@ -130,16 +137,36 @@ impl Authenticator {
         if matches!(payload, SignedPayload::Chunked { .. }) {
             return Err(Problem::not_implemented("a body with signed chunks"));
         }
-        let manages_keys = self.manages_keys(&key.id);
-        let caller = Caller {
-            principal: key.id,
-            manages_keys,
-        };
-        Ok((caller, payload))
+        Ok((self.key_holder(key, source), payload))
     }
 }
 
 impl Caller {
+    /// The client that has the admin token.
+    pub(crate) fn admin(source: RequestSource) -> Self {
+        Self {
+            principal: ADMIN.to_owned(),
+            manages_keys: true,
+            policy: None,
+            source,
+        }
+    }
+
+    /// Its name in a session or a grant. Operators choose some ids, so the principal alone does not
+    /// tell an access key from the admin token.
+    pub(crate) fn subject(&self) -> &str {
+        if self.principal == ADMIN && !self.manages_keys {
+            KEY_NAMED_ADMIN
+        } else {
+            &self.principal
+        }
+    }
+
+    /// Whether its key has a policy. Such a client may learn nothing about the cluster.
+    pub(crate) const fn is_limited(&self) -> bool {
+        self.policy.is_some()
+    }
+
     /// Refuses a client that may not operate the cluster.
     pub(crate) fn require_operator(&self) -> ApiResult<()> {
         self.must_be_admin("only the admin token and the root key may do this")

@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod authentication;
+mod bucket_counts;
 mod clock;
 mod console;
 mod create_bucket_request;

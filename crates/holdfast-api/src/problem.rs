@@ -92,6 +92,16 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message, what_to_do)
     }
 
+    /// The answer to a key with a policy that asks for anything but buckets and objects.
+    pub(crate) fn limited_key() -> Self {
+        Self::new(
+            StatusCode::FORBIDDEN,
+            "denied",
+            "an access key with a policy may use only buckets and objects",
+            "use the admin token or the root key; a key without a policy may also look at the cluster",
+        )
+    }
+
     pub(crate) fn no_such_bucket(name: &str) -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
@@ -210,7 +220,7 @@ impl Problem {
             WriteFault::Contended => conflict("contended", "other writes of this key came first", TRY_AGAIN),
             WriteFault::NeedsUpgrade => unavailable(
                 "needs_upgrade",
-                "a node runs a release without conditional writes and strict buckets",
+                "a node runs a release without conditional writes, strict buckets or policies",
                 "upgrade all nodes, then try again",
             ),
             WriteFault::BucketDeleting => unavailable(
@@ -303,6 +313,11 @@ impl From<OperationError> for Problem {
             E::Invalid(error) => return error.into(),
             E::NoSuchBucket(name) => return Self::no_such_bucket(&name),
             E::NoSuchKey(key) => return Self::no_such_object(&key),
+            E::Denied(_) => (
+                StatusCode::FORBIDDEN,
+                "denied",
+                "ask the operator to check `holdfast key rights ID` and `holdfast bucket policy BUCKET`",
+            ),
             E::NoSuchUpload => (StatusCode::NOT_FOUND, "no_such_upload", "create a new upload"),
             E::BucketNotStrict(_) => (
                 StatusCode::CONFLICT,
@@ -345,6 +360,12 @@ impl From<S3Error> for Problem {
         match code {
             ErrorCode::BadDigest | ErrorCode::InvalidDigest => Self::bad_digest(message),
             ErrorCode::NotImplemented => Self::new(code.status(), "not_implemented", message, "omit it"),
+            ErrorCode::MalformedPolicy => Self::new(
+                StatusCode::BAD_REQUEST,
+                "malformed_policy",
+                message,
+                "correct the policy and send it again; nothing was changed",
+            ),
             ErrorCode::MetadataTooLarge => Self::bad_request(message, "send less metadata"),
             _ => Self::bad_request(message, "correct the request"),
         }

@@ -41,7 +41,7 @@ pub(crate) struct Session {
     begun_ms: u64,
     /// When it ends, in Unix milliseconds.
     pub(crate) until_ms: u64,
-    /// An access key id, or `admin`.
+    /// Who signed in: a [`crate::operations::Caller::subject`].
     pub(crate) principal: String,
 }
 

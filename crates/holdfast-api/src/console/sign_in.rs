@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::csrf::{COOKIE_NAME, HEADER, SessionCookie, check_script, is_same_origin};
 use super::session::{SESSION_MS, Session};
 use crate::clock::now_ms;
+use crate::operations::{Caller, RequestSource};
 use crate::problem::Problem;
 use crate::rest::{RestAuthenticator, document, format_time};
 
@@ -45,7 +46,7 @@ pub(crate) async fn sign_in(
         return Err(cross_origin());
     }
     let credentials: Credentials = document(body).await?;
-    let Some(principal) = verified(&authenticator, &credentials).await? else {
+    let Some(caller) = verified(&authenticator, &credentials).await? else {
         tokio::time::sleep(REFUSED_AFTER).await;
         return Err(Problem::new(
             StatusCode::FORBIDDEN,
@@ -54,8 +55,8 @@ pub(crate) async fn sign_in(
             "check both; `holdfast key create NAME` creates a new key",
         ));
     };
-    let session = authenticator.sessions.begin(principal, now_ms());
-    Ok(signed_in(&authenticator, &session))
+    let session = authenticator.sessions.begin(caller.subject().to_owned(), now_ms());
+    Ok(signed_in(&authenticator, &caller, &session))
 }
 
 /// `GET /console/session`: who is signed in and until when. It also renews the session.
@@ -66,9 +67,9 @@ pub(crate) async fn current_session(
     let (head, _) = request.into_parts();
     let session = valid_session(&authenticator, &head)?;
     // Also checks that the access key is still enabled.
-    authenticator.caller(&session).await?;
+    let caller = authenticator.caller(&session, &RequestSource::default()).await?;
     let renewed = authenticator.sessions.renew(&session, now_ms());
-    Ok(signed_in(&authenticator, renewed.as_ref().unwrap_or(&session)))
+    Ok(signed_in(&authenticator, &caller, renewed.as_ref().unwrap_or(&session)))
 }
 
 /// `DELETE /console/session`: signs out.
@@ -92,12 +93,14 @@ fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Sess
     }
 }
 
-/// The principal of the credentials. `None` if they are wrong.
-async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Result<Option<String>, Problem> {
+/// The client with these credentials. `None` if they are wrong.
+async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Result<Option<Caller>, Problem> {
+    // No policy judges signing in.
+    let source = RequestSource::default();
     if !given.admin_token.is_empty() {
         return Ok(authenticator
             .is_admin_token(given.admin_token.trim())?
-            .then(|| "admin".to_owned()));
+            .then(|| Caller::admin(source)));
     }
     let key = authenticator
         .backend()
@@ -107,14 +110,15 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
     let secret = blake3::hash(given.secret_access_key.trim().as_bytes());
     // Hashes compare in constant time.
     let key = key.filter(|key| key.state == KeyState::Enabled && blake3::hash(key.secret.as_bytes()) == secret);
-    Ok(key.map(|key| key.id))
+    Ok(key.map(|key| authenticator.verifier.key_holder(key, source)))
 }
 
-fn signed_in(authenticator: &RestAuthenticator, session: &Session) -> Response {
+fn signed_in(authenticator: &RestAuthenticator, caller: &Caller, session: &Session) -> Response {
     let body: Value = json!({
         "status": "success",
-        "principal": session.principal,
-        "manages_keys": authenticator.manages_keys(&session.principal),
+        "principal": caller.principal,
+        "manages_keys": caller.manages_keys,
+        "limited": caller.is_limited(),
         "until": format_time(session.until_ms),
         "region": authenticator.region,
     });

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use super::messages::{self, NodeNames};
 use super::{caller_of, copies};
 use crate::create_bucket_request;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 pub(super) struct Service(pub(super) Arc<Backend>);
@@ -26,25 +26,24 @@ impl Buckets for Service {
         &self,
         request: Request<v1::CreateBucketRequest>,
     ) -> Result<Response<v1::CreateBucketResponse>, Status> {
-        let owner = caller_of(&request)?.principal;
-        Ok(Response::new(create(&self.0, owner, request.into_inner()).await?))
+        let caller = caller_of(&request)?;
+        Ok(Response::new(create(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn get(&self, request: Request<v1::GetBucketRequest>) -> Result<Response<v1::GetBucketResponse>, Status> {
-        let bucket = self.0.bucket(&request.into_inner().name).await?;
-        let count = self.0.client.count(bucket.settings).await;
-        let count = count.map_err(|fault| Problem::read_failed(&fault))?;
+        let caller = caller_of(&request)?;
+        let (bucket, count) = self.0.counted_bucket(&caller, &request.get_ref().name).await?;
         Ok(Response::new(v1::GetBucketResponse {
-            bucket: Some(messages::bucket(&bucket)),
+            bucket: Some(messages::bucket(&self.0, &bucket)),
             objects: count.objects,
             bytes: count.bytes,
         }))
     }
 
-    async fn list(&self, _: Request<v1::ListBucketsRequest>) -> Result<Response<Self::ListStream>, Status> {
-        let buckets = self.0.client.buckets().await;
-        let buckets = buckets.map_err(|fault| Problem::read_failed(&fault))?;
-        let buckets = stream::iter(buckets).map(|bucket| Ok(messages::bucket(&bucket)));
+    async fn list(&self, request: Request<v1::ListBucketsRequest>) -> Result<Response<Self::ListStream>, Status> {
+        let buckets = self.0.visible_buckets(&caller_of(&request)?).await?;
+        let backend = Arc::clone(&self.0);
+        let buckets = stream::iter(buckets).map(move |bucket| Ok(messages::bucket(&backend, &bucket)));
         Ok(Response::new(buckets.boxed()))
     }
 
@@ -52,7 +51,9 @@ impl Buckets for Service {
         &self,
         request: Request<v1::DeleteBucketRequest>,
     ) -> Result<Response<v1::DeleteBucketResponse>, Status> {
-        let bucket = self.0.bucket(&request.into_inner().name).await?;
+        let caller = caller_of(&request)?;
+        let wanted = WantedAction::on_bucket("DeleteBucket");
+        let bucket = self.0.bucket(&caller, &request.get_ref().name, wanted).await?;
         let coordinator = self.0.client.delete_bucket(&bucket).await;
         let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
         Ok(Response::new(v1::DeleteBucketResponse {
@@ -63,7 +64,7 @@ impl Buckets for Service {
 
 async fn create(
     backend: &Backend,
-    owner: String,
+    caller: &Caller,
     request: v1::CreateBucketRequest,
 ) -> ApiResult<v1::CreateBucketResponse> {
     let conflict = match request.conflict() {
@@ -82,7 +83,7 @@ async fn create(
     let mode = v1::BucketMode::try_from(request.mode)
         .map_err(|_| Problem::bad_request("mode has an unknown value", "choose available or strict"))?;
     let new = CreateBucket {
-        owner,
+        owner: caller.principal.clone(),
         n: copies(request.n)?,
         r: copies(request.r)?,
         w: copies(request.w)?,
@@ -91,9 +92,9 @@ async fn create(
         strict: mode == v1::BucketMode::Strict,
     };
     create_bucket_request::validate(&request.name, &new)?;
-    let created = backend.create_bucket(&request.name, new).await?;
+    let created = backend.create_bucket(caller, &request.name, new).await?;
     Ok(v1::CreateBucketResponse {
-        bucket: Some(messages::bucket(&created.bucket)),
+        bucket: Some(messages::bucket(backend, &created.bucket)),
         created_now: created.created,
         node: Some(NodeNames::of(backend).node(created.coordinator)),
     })

@@ -7,7 +7,7 @@ use holdfast_proto::v1::{self, lookup_request::To};
 
 use super::cluster::locate;
 use super::messages::{NodeNames, count};
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller};
 use crate::position;
 use crate::problem::{ApiResult, Problem};
 
@@ -34,11 +34,11 @@ fn table_message(table: &ChordTable, names: &NodeNames) -> v1::ChordTable {
 }
 
 /// Finds the node responsible for a position or a key.
-pub(super) async fn lookup(backend: &Backend, request: v1::LookupRequest) -> ApiResult<v1::ChordWay> {
+pub(super) async fn lookup(backend: &Backend, caller: &Caller, request: v1::LookupRequest) -> ApiResult<v1::ChordWay> {
     let (to, location) = match request.to {
         Some(To::Position(digits)) => (position::parse(&digits)?, None),
         Some(To::Key(key)) => {
-            let (to, location) = locate(backend, key).await?;
+            let (to, location) = locate(backend, caller, key).await?;
             (to, Some(location))
         }
         None => {

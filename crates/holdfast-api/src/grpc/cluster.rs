@@ -13,11 +13,11 @@ use holdfast_proto::v1::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
 use super::messages::{NodeNames, time};
-use super::{chord, events};
+use super::{caller_of, chord, events};
 use crate::authentication::Authenticator;
 use crate::health::{HealthLevel, HealthSummary, HealthVerdict};
 use crate::object_validation::validate_key;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::ApiResult;
 use crate::serve::ShutdownSignal;
 use crate::server::{ClusterView, MemberStatus};
@@ -40,7 +40,8 @@ impl Cluster for Service {
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Result<Response<v1::Location>, Status> {
-        let (_, location) = locate(&self.0, request.into_inner()).await?;
+        let caller = caller_of(&request)?;
+        let (_, location) = locate(&self.0, &caller, request.into_inner()).await?;
         Ok(Response::new(location))
     }
 
@@ -49,21 +50,30 @@ impl Cluster for Service {
     }
 
     async fn lookup(&self, request: Request<v1::LookupRequest>) -> Result<Response<v1::ChordWay>, Status> {
-        Ok(Response::new(chord::lookup(&self.0, request.into_inner()).await?))
+        let caller = caller_of(&request)?;
+        Ok(Response::new(
+            chord::lookup(&self.0, &caller, request.into_inner()).await?,
+        ))
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.0.require_node("events")?;
-        let revoked = self.1.clone().revoked(super::caller_of(&request)?);
+        let revoked = self.1.clone().revoked(caller_of(&request)?);
         let stopping = request.extensions().get::<ShutdownSignal>().cloned();
         Ok(Response::new(events::watch(Arc::clone(&self.0), stopping, revoked)))
     }
 }
 
 /// The position of a key, and the message that describes its placement.
-pub(super) async fn locate(backend: &Backend, request: v1::LocateRequest) -> ApiResult<(Position, v1::Location)> {
+pub(super) async fn locate(
+    backend: &Backend,
+    caller: &Caller,
+    request: v1::LocateRequest,
+) -> ApiResult<(Position, v1::Location)> {
     validate_key(&request.key)?;
-    let bucket = backend.bucket(&request.bucket).await?;
+    let bucket = backend
+        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+        .await?;
     let location = backend.server.locate(&bucket, &request.key).await?;
     let names = NodeNames::of(backend);
     let message = v1::Location {

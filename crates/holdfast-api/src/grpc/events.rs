@@ -1,4 +1,5 @@
-//! Streams the cluster's events until the client disconnects, its key is disabled, or the node stops.
+//! Streams the cluster's events until the client disconnects, its key is disabled or gets a policy,
+//! or the node stops.
 //!
 //! HTTP/2 pings detect a client that has vanished, so the stream needs no keep-alive messages.
 

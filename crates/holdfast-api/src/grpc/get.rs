@@ -18,7 +18,7 @@ use super::copies;
 use super::messages;
 use super::status::insert;
 use crate::object_validation::{sibling_of, validate_key};
-use crate::operations::{Backend, ChosenVersion};
+use crate::operations::{Backend, Caller, ChosenVersion, WantedAction};
 use crate::problem::{ApiResult, Problem};
 use crate::response_body::ResponseBody;
 
@@ -28,10 +28,12 @@ const PIECE_BYTES_MAX: usize = 256 * 1024;
 
 type Parts = BoxStream<'static, Result<v1::GetObjectResponse, Status>>;
 
-pub(super) async fn get(backend: &Backend, request: v1::GetObjectRequest) -> Result<Parts, Status> {
+pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObjectRequest) -> Result<Parts, Status> {
     validate_key(&request.key)?;
     let sibling = sibling_of(request.sibling.as_deref())?;
-    let bucket = backend.bucket(&request.bucket).await?;
+    let bucket = backend
+        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+        .await?;
     let object = backend.object(&bucket, &request.key);
     let (got, chosen) = object.get_sibling(sibling, copies(request.r)?, true).await?;
     let found = messages::found(object, &got);

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::messages;
 use crate::dots::dot_text;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::ApiResult;
 
 /// Most entries in one message. With keys of full length a message stays well below the 4 MiB that
@@ -30,10 +30,12 @@ struct ListPager {
 
 pub(super) async fn list(
     backend: Arc<Backend>,
+    caller: &Caller,
     request: v1::ListObjectsRequest,
 ) -> ApiResult<BoxStream<'static, Result<v1::ListObjectsResponse, Status>>> {
-    let bucket = backend.bucket(&request.bucket).await?;
     let left = if request.limit == 0 { u64::MAX } else { request.limit };
+    let wanted = WantedAction::list(&request.prefix, &request.delimiter, left);
+    let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
     let walk = ListPager {
         backend,
         bucket,

@@ -130,7 +130,7 @@ pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
     }
 }
 
-pub(super) fn bucket(bucket: &Bucket) -> v1::Bucket {
+pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
     let conflict = match bucket.conflict {
         Conflict::Newest => v1::Conflict::Newest,
         Conflict::Siblings => v1::Conflict::Siblings,
@@ -153,6 +153,7 @@ pub(super) fn bucket(bucket: &Bucket) -> v1::Bucket {
         conflict: conflict.into(),
         mode: mode.into(),
         settings_version: bucket.settings.version,
+        public: backend.has_public_policy(bucket),
     }
 }
 

@@ -37,9 +37,9 @@ use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 use tower_service::Service;
 
-use crate::authentication::{Authenticator, Caller};
+use crate::authentication::Authenticator;
 use crate::object_validation::{misplaced, refuse_unkept};
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller};
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
@@ -151,7 +151,8 @@ impl GrpcApp {
             body.must_end_within(self.body_idle_timeout);
         }
         if !operation.is_open {
-            let (caller, payload) = self.verifier.verify(&head).await?;
+            let source = self.verifier.source(&head, connection);
+            let (caller, payload) = self.verifier.verify(&head, source).await?;
             if !matches!(payload, SignedPayload::Unsigned) {
                 return Err(Problem::bad_request(
                     "the signature covers the body, which gRPC does not support",
@@ -161,6 +162,9 @@ impl GrpcApp {
             log_entry
                 .note()
                 .identify(operation.name, Some(caller.principal.clone()));
+            if caller.is_limited() && !operation.is_judged {
+                return Err(Problem::limited_key());
+            }
             // What REST takes in headers, gRPC takes in the fields of a message.
             refuse_unkept(&head.headers, |_| false)?;
             let is_field = |name: &&str| head.headers.contains_key(*name);

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::messages;
 use super::{caller_of, copies, get, list, put};
 use crate::object_validation::{context_of, validate_key};
-use crate::operations::{Backend, WriteOptions};
+use crate::operations::{Backend, Caller, WantedAction, WriteOptions};
 use crate::problem::{ApiResult, Problem};
 
 pub(super) struct Service(pub(super) Arc<Backend>);
@@ -32,35 +32,42 @@ impl Objects for Service {
     }
 
     async fn get(&self, request: Request<v1::GetObjectRequest>) -> Result<Response<Self::GetStream>, Status> {
-        Ok(Response::new(get::get(&self.0, request.into_inner()).await?))
+        let caller = caller_of(&request)?;
+        Ok(Response::new(get::get(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn stat(&self, request: Request<v1::StatObjectRequest>) -> Result<Response<v1::Found>, Status> {
-        Ok(Response::new(stat(&self.0, request.into_inner()).await?))
+        let caller = caller_of(&request)?;
+        Ok(Response::new(stat(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn delete(&self, request: Request<v1::DeleteObjectRequest>) -> Result<Response<v1::WriteOutcome>, Status> {
-        let principal = caller_of(&request)?.principal;
-        Ok(Response::new(delete(&self.0, &principal, request.into_inner()).await?))
+        let caller = caller_of(&request)?;
+        Ok(Response::new(delete(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Result<Response<Self::ListStream>, Status> {
-        let pages = list::list(Arc::clone(&self.0), request.into_inner()).await?;
+        let caller = caller_of(&request)?;
+        let pages = list::list(Arc::clone(&self.0), &caller, request.into_inner()).await?;
         Ok(Response::new(pages))
     }
 }
 
-async fn stat(backend: &Backend, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
+async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let bucket = backend.bucket(&request.bucket).await?;
+    let bucket = backend
+        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+        .await?;
     let object = backend.object(&bucket, &request.key);
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
     Ok(messages::found(object, &got))
 }
 
-async fn delete(backend: &Backend, principal: &str, request: v1::DeleteObjectRequest) -> ApiResult<v1::WriteOutcome> {
+async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectRequest) -> ApiResult<v1::WriteOutcome> {
     validate_key(&request.key)?;
-    let bucket = backend.bucket(&request.bucket).await?;
+    let bucket = backend
+        .bucket(caller, &request.bucket, WantedAction::delete(&request.key))
+        .await?;
     let object = backend.object(&bucket, &request.key);
     let modified_s = request
         .if_match_modified
@@ -79,7 +86,7 @@ async fn delete(backend: &Backend, principal: &str, request: v1::DeleteObjectReq
         w: copies(request.w)?,
         wait_all: request.wait_all,
         condition: object.condition(conditions),
-        ..object.write_options(principal, "delete", id)
+        ..object.write_options(&caller.principal, "delete", id)
     };
     Ok(messages::outcome(object, &object.delete(options).await?))
 }

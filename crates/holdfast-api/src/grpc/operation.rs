@@ -6,6 +6,8 @@ pub(super) struct Operation {
     pub(super) name: &'static str,
     /// Whether it needs no credentials.
     pub(super) is_open: bool,
+    /// Whether it asks the policies. Any other method is closed to a key with a policy.
+    pub(super) is_judged: bool,
     /// Whether it changes state. The outcome is then unknown when its deadline passes.
     pub(super) writes: bool,
     /// Whether the request is a stream of unknown length.
@@ -17,20 +19,20 @@ impl Operation {
     /// tonic.
     pub(super) fn at(path: &str) -> Self {
         match path {
-            "/holdfast.v1.Buckets/Create" => Self::write("Buckets.Create"),
-            "/holdfast.v1.Buckets/Get" => Self::read("Buckets.Get"),
-            "/holdfast.v1.Buckets/List" => Self::read("Buckets.List"),
-            "/holdfast.v1.Buckets/Delete" => Self::write("Buckets.Delete"),
+            "/holdfast.v1.Buckets/Create" => Self::write("Buckets.Create").judged(),
+            "/holdfast.v1.Buckets/Get" => Self::read("Buckets.Get").judged(),
+            "/holdfast.v1.Buckets/List" => Self::read("Buckets.List").judged(),
+            "/holdfast.v1.Buckets/Delete" => Self::write("Buckets.Delete").judged(),
             "/holdfast.v1.Objects/Put" => Self {
                 streams_in: true,
-                ..Self::write("Objects.Put")
+                ..Self::write("Objects.Put").judged()
             },
-            "/holdfast.v1.Objects/Get" => Self::read("Objects.Get"),
-            "/holdfast.v1.Objects/Stat" => Self::read("Objects.Stat"),
-            "/holdfast.v1.Objects/Delete" => Self::write("Objects.Delete"),
-            "/holdfast.v1.Objects/List" => Self::read("Objects.List"),
+            "/holdfast.v1.Objects/Get" => Self::read("Objects.Get").judged(),
+            "/holdfast.v1.Objects/Stat" => Self::read("Objects.Stat").judged(),
+            "/holdfast.v1.Objects/Delete" => Self::write("Objects.Delete").judged(),
+            "/holdfast.v1.Objects/List" => Self::read("Objects.List").judged(),
             "/holdfast.v1.Cluster/View" => Self::read("Cluster.View"),
-            "/holdfast.v1.Cluster/Locate" => Self::read("Cluster.Locate"),
+            "/holdfast.v1.Cluster/Locate" => Self::read("Cluster.Locate").judged(),
             "/holdfast.v1.Cluster/Chord" => Self::read("Cluster.Chord"),
             "/holdfast.v1.Cluster/Lookup" => Self::read("Cluster.Lookup"),
             "/holdfast.v1.Cluster/Watch" => Self::read("Cluster.Watch"),
@@ -46,6 +48,7 @@ impl Operation {
         Self {
             name,
             is_open: false,
+            is_judged: false,
             writes: false,
             streams_in: false,
         }
@@ -55,6 +58,13 @@ impl Operation {
         Self {
             writes: true,
             ..Self::read(name)
+        }
+    }
+
+    const fn judged(self) -> Self {
+        Self {
+            is_judged: true,
+            ..self
         }
     }
 

@@ -19,10 +19,9 @@ use tonic::{Code, Status, Streaming};
 
 use super::messages;
 use super::{DATA_BYTES_MAX, copies};
-use crate::authentication::Caller;
 use crate::ingest::IncomingBody;
 use crate::object_validation::{context_of, declared_digests, validate_key};
-use crate::operations::{Backend, OperationError, WriteOptions};
+use crate::operations::{Backend, Caller, OperationError, WantedAction, WriteOptions};
 use crate::problem::{ApiResult, Problem};
 
 type Parts = Streaming<v1::PutObjectRequest>;
@@ -34,7 +33,9 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
     let body = IncomingBody::new(parts.map(data), header.size, declared_digests(&headers)?);
     let kept = object_headers::from_request(&headers)?;
     let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
-    let bucket = backend.bucket(&header.bucket).await?;
+    let bucket = backend
+        .bucket(caller, &header.bucket, WantedAction::put(&header.key))
+        .await?;
     let object = backend.object(&bucket, &header.key);
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);

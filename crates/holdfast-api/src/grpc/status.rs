@@ -31,7 +31,8 @@ impl From<OperationError> for Status {
 /// from one without permission (`PERMISSION_DENIED`).
 pub(super) fn unverified(problem: Problem) -> Status {
     match problem.status {
-        StatusCode::FORBIDDEN => with_code(problem, Code::Unauthenticated),
+        // A key with a policy is known. It only lacks permission.
+        StatusCode::FORBIDDEN if problem != Problem::limited_key() => with_code(problem, Code::Unauthenticated),
         _ => Status::from(problem),
     }
 }

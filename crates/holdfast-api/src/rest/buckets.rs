@@ -12,13 +12,13 @@ use utoipa::openapi::schema::{AllOfBuilder, ObjectBuilder, Schema};
 use utoipa::openapi::{Ref, RefOr};
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 
-use super::App;
 use super::json::{Node, NodeNames, SortedJson, Success, time};
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
 use super::query::Query;
-use crate::authentication::Caller;
+use super::{App, By};
 use crate::create_bucket_request;
 use crate::health::all_nodes_needed;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 /// Largest JSON document accepted.
@@ -133,6 +133,8 @@ pub(super) struct BucketJson {
     mode: BucketMode,
     /// Grows with every change of the settings
     settings_version: u64,
+    /// Whether its policy allows something to everybody
+    public: bool,
 }
 
 /// All buckets
@@ -178,7 +180,7 @@ pub(super) struct BucketDeleted {
     node: Node,
 }
 
-fn bucket_json(bucket: &Bucket) -> BucketJson {
+fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
     BucketJson {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
@@ -199,38 +201,40 @@ fn bucket_json(bucket: &Bucket) -> BucketJson {
             BucketMode::Available
         },
         settings_version: bucket.settings.version,
+        public: backend.has_public_policy(bucket),
     }
 }
 
 /// List buckets
 #[utoipa::path(
     get, path = "/v1/buckets", operation_id = "list_buckets", tag = "buckets",
-    responses((status = 200, description = "All buckets, sorted by name", body = Buckets), ReadFaults)
+    responses((status = 200, description = "The buckets that the client may see, sorted by name", body = Buckets), ReadFaults)
 )]
-pub(super) async fn list(State(app): App) -> ApiResult<SortedJson<Buckets>> {
-    let buckets = app.backend.client.buckets().await?;
+pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Buckets>> {
+    let buckets = app.backend.visible_buckets(&caller).await?;
     Ok(SortedJson(Buckets {
         status: Success::Success,
-        buckets: buckets.iter().map(|bucket| bucket_json(bucket)).collect(),
+        buckets: buckets.iter().map(|bucket| bucket_json(&app.backend, bucket)).collect(),
     }))
 }
 
 /// Get a bucket
 ///
-/// Returns its settings, the number of its objects and their total size.
+/// Returns its settings, the number of its objects and their total size. Needs the right to list
+/// the whole bucket.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}", operation_id = "bucket_info", tag = "buckets", params(InBucket),
     responses((status = 200, description = "The bucket, its settings and its size", body = BucketInfo), NoSuchBucket, ReadFaults)
 )]
 pub(super) async fn info(
     State(app): App,
+    caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketInfo>> {
-    let bucket = app.backend.bucket(&bucket).await?;
-    let count = app.backend.client.count(bucket.settings).await?;
+    let (bucket, count) = app.backend.counted_bucket(&caller, &bucket).await?;
     Ok(SortedJson(BucketInfo {
         status: Success::Success,
-        bucket: bucket_json(&bucket),
+        bucket: bucket_json(&app.backend, &bucket),
         objects: count.objects,
         bytes: count.bytes,
     }))
@@ -311,11 +315,11 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         strict: settings.mode == Some(BucketMode::Strict),
     };
     create_bucket_request::validate(&name, &new)?;
-    let created = app.backend.create_bucket(&name, new).await?;
+    let created = app.backend.create_bucket(caller, &name, new).await?;
     let size = app.backend.client.cluster_size().await.ok();
     let response = SortedJson(BucketMade {
         status: Success::Success,
-        bucket: bucket_json(&created.bucket),
+        bucket: bucket_json(&app.backend, &created.bucket),
         created_now: created.created,
         warning: size.and_then(|size| all_nodes_needed(created.bucket.settings, size.members)),
         node: NodeNames::of(&app.backend).node(created.coordinator),
@@ -338,9 +342,13 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
 )]
 pub(super) async fn delete(
     State(app): App,
+    caller: By,
     Path(InBucket { bucket: name }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketDeleted>> {
-    let bucket = app.backend.bucket(&name).await?;
+    let bucket = app
+        .backend
+        .bucket(&caller, &name, WantedAction::on_bucket("DeleteBucket"))
+        .await?;
     let coordinator = app.backend.client.delete_bucket(&bucket).await;
     let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
     Ok(SortedJson(BucketDeleted {

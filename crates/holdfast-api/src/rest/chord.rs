@@ -7,11 +7,11 @@ use holdfast_core::request::ReadFault;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::App;
 use super::json::{Node, NodeNames, SortedJson, Success};
 use super::locate::{KeyLocation, located};
 use super::problem_responses::{BadRequest, NoSuchBucket, NotThisNode, ReadFaults};
 use super::query::Query;
+use super::{App, By};
 use crate::position;
 use crate::problem::{ApiResult, Problem};
 
@@ -124,11 +124,15 @@ pub(super) async fn table(State(app): App) -> ApiResult<SortedJson<ChordTableJso
     get, path = "/v1/chord/lookup", operation_id = "chord_lookup", tag = "cluster", params(LookupQuery),
     responses((status = 200, description = "The result of the lookup", body = ChordRoute), BadRequest, NoSuchBucket, ReadFaults)
 )]
-pub(super) async fn lookup(State(app): App, Query(query): Query<LookupQuery>) -> ApiResult<SortedJson<ChordRoute>> {
+pub(super) async fn lookup(
+    State(app): App,
+    caller: By,
+    Query(query): Query<LookupQuery>,
+) -> ApiResult<SortedJson<ChordRoute>> {
     let (to, location) = match (query.position, query.bucket) {
         (Some(digits), None) if query.key.is_none() => (position::parse(&digits)?, None),
         (None, Some(bucket)) => {
-            let (to, location) = located(&app, &bucket, query.key.as_deref()).await?;
+            let (to, location) = located(&app, &caller, &bucket, query.key.as_deref()).await?;
             (to, Some(location))
         }
         _ => {

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
 
-use super::App;
 use super::json::{Node, NodeNames, SortedJson, Success, dot_text, one_of};
 use super::problem_responses::{BadRequest, NoSuchObject, ReadFaults};
 use super::query::Query;
 use super::upload::Target;
+use super::{App, By};
+use crate::operations::WantedAction;
 use crate::problem::ApiResult;
 use crate::server::PreferenceLists;
 
@@ -93,10 +94,11 @@ fn forms() -> Object {
 )]
 pub(super) async fn read(
     State(app): App,
+    caller: By,
     Target { bucket, key }: Target,
     Query(query): Query<ChunkQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
     let (version, manifest) = (&found.version, found.manifest()?);
     let form = version.content.body;

@@ -15,10 +15,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
 use super::problem_responses::NoSuchMember;
-use super::{App, RestState};
-use crate::authentication::Caller;
+use super::{App, By, RestState};
 use crate::health::{FindingKind, HealthLevel, HealthSummary, HealthVerdict, MemberHealth, RefillProgress};
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller};
 use crate::problem::{ApiResult, Problem};
 use crate::server::{ClusterView, MemberStatus};
 use crate::watch::NodeStats;
@@ -395,8 +394,6 @@ fn facts(facts: &NodeFacts, disk: Option<DiskBytes>) -> Facts {
         soundness: soundness_name(facts.trust),
     }
 }
-
-type By = axum::Extension<Caller>;
 
 /// The member in a path.
 #[derive(Deserialize, IntoParams)]

@@ -24,8 +24,7 @@ use utoipa::ToSchema;
 use super::App;
 use super::cluster::{member_states, state_name, why_name};
 use super::json::{Node, NodeNames, time};
-use crate::authentication::Caller;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller};
 use crate::problem::ApiResult;
 use crate::server::EventNotice;
 

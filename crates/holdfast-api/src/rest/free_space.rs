@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::App;
 use super::json::{Node, NodeNames, SortedJson, Success};
-use crate::authentication::Caller;
+use crate::operations::Caller;
 use crate::problem::ApiResult;
 
 /// The node has begun to free space

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
 
-use super::App;
 use super::buckets::document;
 use super::json::{SortedJson, Success, one_of, time};
+use super::key_rights::{KeyRights, RightName};
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchKey, ReadFaults, WriteFaults};
-use crate::authentication::Caller;
+use super::{App, By};
 use crate::clock::now_ms;
 use crate::problem::{ApiResult, Problem};
 
-/// Settings of a new access key
+/// Settings of a new access key. Without `policy` and `rights`, it may use all buckets
 #[derive(Deserialize, Default, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewKey {
@@ -29,6 +29,20 @@ pub(super) struct NewKey {
     #[serde(default)]
     #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$", example = "laptop")]
     name: String,
+    // Serde cannot flatten `KeyRights` here and also refuse unknown fields.
+    /// The JSON text of a policy. It excludes `rights`
+    policy: Option<String>,
+    /// What the key may do. The node writes the policy from this, `buckets`, `prefix` and `until`
+    #[schema(min_items = 1)]
+    rights: Option<Vec<RightName>>,
+    /// Only in these buckets. Default: all
+    #[schema(min_items = 1)]
+    buckets: Option<Vec<String>>,
+    /// Only for keys with this prefix. It needs `buckets`, and excludes `admin`
+    prefix: Option<String>,
+    /// From this time on, the key may do nothing. It must be in the future
+    #[schema(format = DateTime)]
+    until: Option<String>,
 }
 
 /// The access key in a path.
@@ -52,6 +66,10 @@ pub(super) struct Key {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, required = false, nullable = false)]
     created: Option<String>,
+    /// The JSON text of its policy. Absent: the key may do everything in every bucket
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    policy: Option<String>,
 }
 
 /// All access keys
@@ -77,8 +95,6 @@ pub(super) struct KeyChanged {
     #[serde(flatten)]
     key: Key,
 }
-
-type By = axum::Extension<Caller>;
 
 /// List access keys
 ///
@@ -106,14 +122,32 @@ pub(super) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 )]
 pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
     caller.require_key_manager()?;
-    let NewKey { name } = document(body).await?;
+    let NewKey {
+        name,
+        policy,
+        rights,
+        buckets,
+        prefix,
+        until,
+    } = document(body).await?;
     if name.chars().count() > 256 || name.chars().any(char::is_control) {
         return Err(Problem::bad_request(
             "the name of a key must have at most 256 characters and no control characters",
             "choose another name",
         ));
     }
-    let key = app.backend.client.create_access_key_once(new_key(name)).await?;
+    let rights = KeyRights {
+        policy,
+        rights,
+        buckets,
+        prefix,
+        until,
+    };
+    let key = AccessKey {
+        policy: rights.into_policy()?,
+        ..new_key(name)
+    };
+    let key = app.backend.client.create_access_key_once(key).await?;
     let response = SortedJson(KeyCreated {
         status: Success::Success,
         key: key_json(&key),
@@ -131,7 +165,7 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
     )
 )]
 pub(super) async fn disable(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, KeyState::Disabled).await
+    change(state, caller, id, |key| key.state = KeyState::Disabled).await
 }
 
 /// Enable an access key
@@ -143,7 +177,7 @@ pub(super) async fn disable(state: App, caller: By, id: Path<AccessKeyPath>) -> 
     )
 )]
 pub(super) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, KeyState::Enabled).await
+    change(state, caller, id, |key| key.state = KeyState::Enabled).await
 }
 
 /// Delete an access key
@@ -155,25 +189,71 @@ pub(super) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
     )
 )]
 pub(super) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, KeyState::Deleted).await
+    change(state, caller, id, |key| key.state = KeyState::Deleted).await
+}
+
+/// Replace the policy of an access key
+///
+/// Takes two seconds. The policy then holds on every node and gateway.
+#[utoipa::path(
+    put, path = "/v1/keys/{id}/policy", operation_id = "replace_key_policy", tag = "keys", params(AccessKeyPath),
+    request_body(content = KeyRights, example = json!({"rights": ["read"], "buckets": ["photos"]})),
+    responses(
+        (status = 200, description = "Replaced", body = KeyChanged),
+        BadRequest, NoSuchKey, AnyConflict, WriteFaults,
+    )
+)]
+pub(super) async fn replace_policy(
+    state: App,
+    caller: By,
+    id: Path<AccessKeyPath>,
+    body: Body,
+) -> ApiResult<SortedJson<KeyChanged>> {
+    caller.require_key_manager()?;
+    let policy = document::<KeyRights>(body).await?.into_policy()?;
+    if policy.is_none() {
+        return Err(Problem::bad_request(
+            "the body has neither `policy` nor `rights`",
+            "send one of them, or use DELETE to give the key all rights",
+        ));
+    }
+    change(state, caller, id, |key| key.policy.clone_from(&policy)).await
+}
+
+/// Remove the policy of an access key
+///
+/// The key may then do everything in every bucket whose policy does not deny it.
+#[utoipa::path(
+    delete, path = "/v1/keys/{id}/policy", operation_id = "remove_key_policy", tag = "keys", params(AccessKeyPath),
+    responses(
+        (status = 200, description = "Removed", body = KeyChanged),
+        NoSuchKey, AnyConflict, WriteFaults,
+    )
+)]
+pub(super) async fn remove_policy(
+    state: App,
+    caller: By,
+    id: Path<AccessKeyPath>,
+) -> ApiResult<SortedJson<KeyChanged>> {
+    change(state, caller, id, |key| key.policy = None).await
 }
 
 async fn change(
     State(app): App,
     axum::Extension(caller): By,
     Path(AccessKeyPath { id }): Path<AccessKeyPath>,
-    state: KeyState,
+    edit: impl Fn(&mut AccessKey) + Send + Sync,
 ) -> ApiResult<SortedJson<KeyChanged>> {
     caller.require_key_manager()?;
     if app.root_key_id.as_deref() == Some(id.as_str()) {
         return Err(Problem::new(
             StatusCode::CONFLICT,
             "root_key",
-            "the root key cannot be disabled or deleted",
+            "the root key cannot be disabled or deleted, and takes no policy",
             "use another access key for this client",
         ));
     }
-    let Some(key) = set_state(&app.backend.client, &id, state).await? else {
+    let Some(key) = edit_key(&app.backend.client, &id, edit).await? else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_key",
@@ -189,7 +269,11 @@ async fn change(
 }
 
 /// `None`: the key does not exist. A deleted key never returns, whichever change races with this one.
-async fn set_state(client: &ClusterClient, id: &str, state: KeyState) -> ApiResult<Option<AccessKey>> {
+async fn edit_key(
+    client: &ClusterClient,
+    id: &str,
+    edit: impl Fn(&mut AccessKey) + Send + Sync,
+) -> ApiResult<Option<AccessKey>> {
     if !is_valid_key_id(id) {
         return Ok(None);
     }
@@ -197,7 +281,9 @@ async fn set_state(client: &ClusterClient, id: &str, state: KeyState) -> ApiResu
     let change = |stored: Option<AccessKey>| {
         let key = stored.filter(|key| key.state != KeyState::Deleted);
         exists.store(key.is_some(), Ordering::Relaxed);
-        key.map(|key| AccessKey { state, ..key })
+        let mut key = key?;
+        edit(&mut key);
+        Some(key)
     };
     let changed = client.change_access_key(id, change).await?;
     Ok(changed.filter(|_| exists.into_inner()))
@@ -222,6 +308,7 @@ fn key_json(key: &AccessKey) -> Key {
         },
         // The root key was created with the cluster, and that time is not stored.
         created: (key.created_ms != 0).then(|| time(key.created_ms)),
+        policy: key.policy.as_deref().map(str::to_owned),
     }
 }
 
@@ -232,6 +319,7 @@ pub(super) fn new_key(name: String) -> AccessKey {
         name,
         created_ms: now_ms(),
         state: KeyState::Enabled,
+        policy: None,
     }
 }
 
@@ -255,6 +343,7 @@ mod tests {
             name: "root".to_owned(),
             created_ms: 0,
             state: KeyState::Enabled,
+            policy: None,
         };
         let shown = |key: &AccessKey| serde_json::to_value(key_json(key)).unwrap();
         assert_eq!(shown(&key).get("created"), None);

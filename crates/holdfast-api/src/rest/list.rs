@@ -7,12 +7,12 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::App;
 use super::buckets::InBucket;
 use super::json::{ClockEntry, SortedJson, Success, clock, dot_text, time};
 use super::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
 use super::query::Query;
-use crate::operations::Backend;
+use super::{App, By};
+use crate::operations::{Backend, WantedAction};
 use crate::problem::ApiResult;
 
 /// Options of a listing.
@@ -31,6 +31,12 @@ pub(super) struct ListOptions {
     /// Most keys and groups to return. Default and maximum: 1,000
     #[param(format = Int64, maximum = 4294967295u32)]
     limit: Option<u32>,
+}
+
+impl ListOptions {
+    fn count_max(&self) -> u32 {
+        self.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX)
+    }
 }
 
 /// An object in a page
@@ -80,10 +86,12 @@ pub(super) struct ObjectPage {
 )]
 pub(super) async fn list(
     State(app): App,
+    caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
     Query(options): Query<ListOptions>,
 ) -> ApiResult<SortedJson<ObjectPage>> {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let wanted = WantedAction::list(&options.prefix, &options.delimiter, options.count_max().into());
+    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
     page_of(&app.backend, &bucket, options).await
 }
 
@@ -94,10 +102,10 @@ pub(super) async fn page_of(
 ) -> ApiResult<SortedJson<ObjectPage>> {
     let page = List {
         settings: bucket.settings,
+        count_max: options.count_max(),
         prefix: options.prefix,
         delimiter: options.delimiter,
         after: options.after,
-        count_max: options.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX),
     };
     let page = backend.list(page).await?;
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());

@@ -9,7 +9,8 @@ use super::buckets::InBucket;
 use super::json::{Node, NodeNames, SortedJson, Success};
 use super::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
 use super::query::Query;
-use super::{App, RestState};
+use super::{App, By, RestState};
+use crate::operations::{Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 /// The key to locate.
@@ -55,11 +56,15 @@ pub(super) struct KeyLocation {
     get, path = "/v1/locate", operation_id = "locate", tag = "cluster", params(LocateQuery),
     responses((status = 200, description = "There", body = KeyLocation), BadRequest, NoSuchBucket, ReadFaults)
 )]
-pub(super) async fn locate(State(app): App, Query(query): Query<LocateQuery>) -> ApiResult<SortedJson<KeyLocation>> {
+pub(super) async fn locate(
+    State(app): App,
+    caller: By,
+    Query(query): Query<LocateQuery>,
+) -> ApiResult<SortedJson<KeyLocation>> {
     let bucket = query
         .bucket
         .ok_or_else(|| Problem::bad_request("bucket is missing", "use ?bucket=&key="))?;
-    found(&app, &bucket, query.key.as_deref()).await
+    found(&app, &caller, &bucket, query.key.as_deref()).await
 }
 
 /// Locate a key of a bucket
@@ -70,21 +75,32 @@ pub(super) async fn locate(State(app): App, Query(query): Query<LocateQuery>) ->
 )]
 pub(super) async fn locate_in(
     State(app): App,
+    caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
     Query(query): Query<LocateKeyQuery>,
 ) -> ApiResult<SortedJson<KeyLocation>> {
-    found(&app, &bucket, query.key.as_deref()).await
+    found(&app, &caller, &bucket, query.key.as_deref()).await
 }
 
-async fn found(app: &RestState, bucket: &str, key: Option<&str>) -> ApiResult<SortedJson<KeyLocation>> {
-    let (_, located) = located(app, bucket, key).await?;
+async fn found(
+    app: &RestState,
+    caller: &Caller,
+    bucket: &str,
+    key: Option<&str>,
+) -> ApiResult<SortedJson<KeyLocation>> {
+    let (_, located) = located(app, caller, bucket, key).await?;
     Ok(SortedJson(located))
 }
 
 /// Computes a key's location.
-pub(super) async fn located(app: &RestState, bucket: &str, key: Option<&str>) -> ApiResult<(Position, KeyLocation)> {
+pub(super) async fn located(
+    app: &RestState,
+    caller: &Caller,
+    bucket: &str,
+    key: Option<&str>,
+) -> ApiResult<(Position, KeyLocation)> {
     let key = key.ok_or_else(|| Problem::bad_request("key is missing", "use ?key="))?;
-    let bucket = app.backend.bucket(bucket).await?;
+    let bucket = app.backend.bucket(caller, bucket, WantedAction::get(key)).await?;
     let location = app.backend.server.locate(&bucket, key).await?;
     let json = KeyLocation {
         status: Success::Success,

@@ -7,13 +7,14 @@ use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::App;
 use super::json::SortedJson;
 use super::object::{ReadOptions, with_context};
 use super::object_json::{KeyInfo, key_info};
 use super::problem_responses::{BadRequest, ReadFaults};
 use super::query::Query;
 use super::upload::Target;
+use super::{App, By};
+use crate::operations::WantedAction;
 use crate::problem::{ApiResult, ProblemJson};
 
 /// Body of a 404. Unknown key: its causal context. Unknown bucket: an error
@@ -44,10 +45,11 @@ pub(super) enum MissingKey {
 )]
 pub(super) async fn read(
     State(app): App,
+    caller: By,
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let object = app.backend.object(&bucket, &key);
     let got = object.record(options.r, WantedBodies::None).await?;
     let token = object.token(got.record.context());

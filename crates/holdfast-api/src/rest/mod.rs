@@ -8,6 +8,7 @@
 //! from the same list, so they cannot disagree.
 
 mod authentication;
+mod bucket_policy;
 mod buckets;
 mod chord;
 mod chunks;
@@ -17,8 +18,10 @@ mod free_space;
 mod health;
 mod inputs;
 mod json;
+mod key_rights;
 mod keys;
 mod layout;
+mod limited_keys;
 mod list;
 mod locate;
 mod meta;
@@ -54,7 +57,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::console::{self, sign_in};
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller};
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, TlsReloader};
@@ -90,6 +93,9 @@ pub struct RestApp {
 }
 
 type App = axum::extract::State<Arc<RestState>>;
+
+/// The client that [`RestApp::prepare`] authenticated.
+type By = axum::Extension<Caller>;
 
 /// State shared by all handlers.
 pub(crate) struct RestState {
@@ -194,8 +200,9 @@ impl RestApp {
                 "send less metadata",
             ));
         }
+        let source = self.authenticator.verifier.source(&head, connection);
         if let Some((read, _)) = console::previewed(&head.uri) {
-            let caller = self.authenticator.element_caller(&head).await?;
+            let caller = self.authenticator.element_caller(&head, &source).await?;
             log_entry.note().identify("objects", Some(caller.principal.clone()));
             head.extensions.insert(caller);
             head.uri = read;
@@ -206,7 +213,8 @@ impl RestApp {
         }
         // Credentials are optional here. Wrong ones may be meant for a proxy, so they are no error.
         if head.uri.path() == "/metrics"
-            && let Ok((caller, _)) = self.authenticator.verify(&head).await
+            && let Ok((caller, _)) = self.authenticator.verify(&head, &source).await
+            && !caller.is_limited()
         {
             head.extensions.insert(caller);
         }
@@ -219,10 +227,12 @@ impl RestApp {
             log_entry
                 .note()
                 .identify(operation(&head), Some(grant.principal.clone()));
+            let caller = transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
+            head.extensions.insert(caller);
             head.extensions.insert(grant);
             return Ok(Request::from_parts(head, Body::new(body)));
         }
-        let (caller, payload) = self.authenticator.verify(&head).await?;
+        let (caller, payload) = self.authenticator.verify(&head, &source).await?;
         log_entry
             .note()
             .identify(operation(&head), Some(caller.principal.clone()));
@@ -266,6 +276,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
         // Forms may be posted with the slash that would precede a key.
         .route("/v1/buckets/{bucket}/objects/", get(list::list).post(upload::post_form))
         .route_layer(axum::middleware::map_request(inputs::check))
+        .route_layer(axum::middleware::map_request(limited_keys::check))
         .fallback(no_such_resource)
         .method_not_allowed_fallback(no_such_method)
         .layer(DefaultBodyLimit::disable())
@@ -278,6 +289,11 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(openapi::document))
         .routes(routes!(buckets::list, buckets::create_named))
         .routes(routes!(buckets::info, buckets::create, buckets::delete))
+        .routes(routes!(
+            bucket_policy::read,
+            bucket_policy::replace,
+            bucket_policy::remove
+        ))
         .routes(routes!(list::list, upload::post_form))
         .routes(routes!(
             object::read,
@@ -315,6 +331,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
+        .routes(routes!(keys::replace_policy, keys::remove_policy))
         .routes(routes!(health::live))
         .routes(routes!(health::ready))
         .routes(routes!(metrics::read))

@@ -26,10 +26,9 @@ use super::object_json::{KeyInfo, WriteResult, key_info, write_result};
 use super::problem_responses::{AnyConflict, BadRequest, ConditionFaults, NoSuchObject, ReadFaults, WriteFaults};
 use super::query::Query;
 use super::upload::{Target, WriteQuery};
-use super::{App, CONTEXT, DOT, SIBLINGS};
-use crate::authentication::Caller;
+use super::{App, By, CONTEXT, DOT, SIBLINGS};
 use crate::object_validation::sibling_of;
-use crate::operations::{ChosenVersion, FoundObject, ObjectRef, OperationError};
+use crate::operations::{Caller, ChosenVersion, FoundObject, ObjectRef, OperationError, WantedAction};
 use crate::problem::{ApiResult, Problem, ProblemJson};
 
 /// Query parameters of a read.
@@ -110,8 +109,14 @@ pub(super) struct Siblings {
         BadRequest, NoSuchObject, ReadFaults,
     )
 )]
-pub(super) async fn read(app: App, target: Target, options: Query<ReadOptions>, headers: HeaderMap) -> ApiResult {
-    look(app, target, options, headers, true).await
+pub(super) async fn read(
+    app: App,
+    caller: By,
+    target: Target,
+    options: Query<ReadOptions>,
+    headers: HeaderMap,
+) -> ApiResult {
+    look(app, caller, target, options, headers, true).await
 }
 
 /// Get the headers of an object
@@ -137,18 +142,25 @@ pub(super) async fn read(app: App, target: Target, options: Query<ReadOptions>, 
         (status = 503, description = "Too few replicas can be reached, or the node is overloaded"),
     )
 )]
-pub(super) async fn head(app: App, target: Target, options: Query<ReadOptions>, headers: HeaderMap) -> ApiResult {
-    look(app, target, options, headers, false).await
+pub(super) async fn head(
+    app: App,
+    caller: By,
+    target: Target,
+    options: Query<ReadOptions>,
+    headers: HeaderMap,
+) -> ApiResult {
+    look(app, caller, target, options, headers, false).await
 }
 
 async fn look(
     State(app): App,
+    caller: By,
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
     headers: HeaderMap,
     with_body: bool,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let object = app.backend.object(&bucket, &key);
     let sibling = sibling_of(options.sibling.as_deref())?;
     let with_body = with_body && options.meta.is_none();
@@ -265,7 +277,7 @@ pub(super) async fn delete(
     Query(options): Query<WriteQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::delete(&key)).await?;
     let object = app.backend.object(&bucket, &key);
     let options = options.of(object, &caller, "delete", &headers)?;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?))

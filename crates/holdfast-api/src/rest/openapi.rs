@@ -88,14 +88,17 @@ fn add_security_schemes(document: &mut openapi::OpenApi) {
     let components = document.components.get_or_insert_default();
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("The admin token of the cluster. It permits everything."))
+        .description(Some(
+            "The admin token of the cluster. Only a bucket's policy can limit it.",
+        ))
         .build();
     components.add_security_scheme(BEARER, SecurityScheme::Http(bearer));
     let signed = ApiKeyValue::with_description(
         "Authorization",
         "AWS Signature Version 4 with an access key: `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`. \
          Service `s3`, any region. Requires `x-amz-date` and `x-amz-content-sha256`, which is the hash of the body or \
-         `UNSIGNED-PAYLOAD`. Only the root key may manage access keys, maintenance and repairs.",
+         `UNSIGNED-PAYLOAD`. Only the root key may manage access keys, maintenance and repairs. A key with a \
+         policy may use only the routes about buckets and objects.",
     );
     components.add_security_scheme(SIGNED, SecurityScheme::ApiKey(ApiKey::Header(signed)));
     let grant = ApiKeyValue::with_description(

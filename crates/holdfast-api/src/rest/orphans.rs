@@ -8,17 +8,14 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::App;
 use super::json::{Node, NodeNames, SortedJson, Success};
 use super::list::{ListOptions, ObjectPage, page_of};
 use super::problem_responses::{AnyConflict, NoSuchObject, NotThisNode, ReadFaults, WriteFaults};
 use super::query::Query;
-use crate::authentication::Caller;
+use super::{App, By};
 use crate::object_validation::validate_key;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::{ApiResult, Problem, ProblemJson};
-
-type By = axum::Extension<Caller>;
 
 /// The deleted bucket in a path.
 #[derive(Deserialize, IntoParams)]
@@ -146,7 +143,7 @@ pub(super) async fn recover(
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
     let deleted = path.open(&app.backend, &caller).await?;
     validate_key(&key)?;
-    let into = app.backend.bucket(&bucket).await?;
+    let into = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let recovered = app.backend.object(&deleted, &key).recover_orphan(&into).await;
     let recovered_as = recovered.map_err(|error| match Problem::from(error) {
         problem if problem.status == StatusCode::PRECONDITION_FAILED => Problem {

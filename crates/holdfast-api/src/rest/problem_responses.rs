@@ -88,7 +88,7 @@ groups! {
     /// The grant is missing, expired, or for another operation.
     NotGranted {
         401 "The request has no grant",
-        403 "The grant is invalid, expired, or for something else",
+        403 "The grant is invalid, expired, or for something else, or its key may no longer do this",
         431 "The headers are too large",
     }
     /// The client could not be authenticated, or lacks permission. Every path under `/v1` can

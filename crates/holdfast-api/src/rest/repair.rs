@@ -13,11 +13,8 @@ use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
 use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
-use super::{App, RestState};
-use crate::authentication::Caller;
+use super::{App, By, RestState};
 use crate::problem::ApiResult;
-
-type By = axum::Extension<Caller>;
 
 /// Progress of a node's repair
 #[derive(Serialize, ToSchema)]

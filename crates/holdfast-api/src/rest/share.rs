@@ -19,8 +19,8 @@ use super::keys::new_key;
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, WriteFaults};
 use super::query::Query;
 use super::upload::Target;
-use crate::authentication::Caller;
 use crate::clock::now_ms;
+use crate::operations::{Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 const EXPIRES_S: u64 = 3600;
@@ -75,7 +75,7 @@ pub(super) async fn share(
             "use for example expires_s=3600",
         ));
     }
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let client = &app.backend.client;
     let key_found = if caller.manages_keys {
         Some(link_key(client).await?)
@@ -90,6 +90,13 @@ pub(super) async fn share(
             "authenticate with an access key",
         ));
     };
+    // S3 judges a link by the key that signed it, which may have fewer rights than the operator.
+    if caller.manages_keys {
+        let holder = app.authenticator.verifier.key_holder(signer.clone(), caller.source);
+        app.backend
+            .bucket(&holder, &bucket.name, WantedAction::get(&key))
+            .await?;
+    }
     let view = app.backend.server.view();
     let endpoint = view.members.iter().find(|member| member.id == view.node);
     let endpoint = endpoint.map(|member| member.s3.as_str()).unwrap_or_default();

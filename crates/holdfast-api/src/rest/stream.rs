@@ -16,7 +16,7 @@ use http::request::Parts;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::App;
-use crate::authentication::Caller;
+use crate::operations::Caller;
 
 /// Interval between keep-alive comments. Writing them reveals a client that has gone away.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);

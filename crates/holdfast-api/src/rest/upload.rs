@@ -9,7 +9,6 @@ use axum::extract::{FromRequest, FromRequestParts, Multipart, Path, State};
 use bytes::Bytes;
 use futures_core::Stream;
 use futures_util::stream::{Fuse, StreamExt, TryStreamExt};
-use holdfast_core::bucket::Bucket;
 use holdfast_s3::write_conditions::WriteConditions;
 use holdfast_s3::{headers, object_headers};
 use http::header::{self, HeaderMap};
@@ -26,10 +25,9 @@ use super::object_json::WriteResult;
 use super::problem_responses::{AnyConflict, BodyFaults, ConditionFaults, WriteFaults};
 use super::query::Query;
 use super::{App, CONTEXT, REQUEST_ID};
-use crate::authentication::Caller;
 use crate::ingest::IncomingBody;
 use crate::object_validation::{context_of, declared_digests, refuse_unkept, validate_key};
-use crate::operations::{Backend, ObjectRef, OperationError, WriteOptions};
+use crate::operations::{Backend, Caller, ObjectRef, OperationError, WantedAction, WriteOptions};
 use crate::problem::{ApiResult, Problem};
 
 /// Bucket and key from the path.
@@ -179,9 +177,9 @@ pub(super) async fn put(
     Query(options): Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     if is_form(request.headers()) {
-        return put_form(&app.backend, &bucket, Some(key), &caller, &options, request).await;
+        return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
     let (head, body) = request.into_parts();
     let object = app.backend.object(&bucket, &key);
@@ -235,7 +233,6 @@ pub(super) async fn post_form(
     Query(options): Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&bucket).await?;
     if !is_form(request.headers()) {
         return Err(Problem::bad_request(
             "a POST to a bucket must be multipart/form-data with a file",
@@ -247,7 +244,7 @@ pub(super) async fn post_form(
 
 async fn put_form(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &str,
     key: Option<String>,
     caller: &Caller,
     query: &WriteQuery,
@@ -273,13 +270,15 @@ async fn put_form(
         }
     };
     validate_key(&key)?;
+    // The key may be the name of the file, so it cannot be judged sooner.
+    let bucket = backend.bucket(caller, bucket, WantedAction::put(&key)).await?;
     refuse_unkept(field.headers(), |_| false)?;
     // The form's content type is not the file's.
     headers.remove(header::CONTENT_TYPE);
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let object = backend.object(bucket, &key);
+    let object = backend.object(&bucket, &key);
     let options = query.of(object, caller, "put", &headers)?;
     let kept = object_headers::from_request(&headers)?;
     let file = field.map_err(Problem::incomplete_body);

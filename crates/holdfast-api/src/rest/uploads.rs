@@ -33,10 +33,9 @@ use super::problem_responses::{
 };
 use super::query::Query;
 use super::upload::{ConditionHeaders, Target, incoming};
-use super::{App, RestState};
-use crate::authentication::Caller;
+use super::{App, By, RestState};
 use crate::object_validation::{misplaced, refuse_unkept};
-use crate::operations::OperationError;
+use crate::operations::{Caller, OperationError, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 /// Selects an upload.
@@ -211,8 +210,6 @@ fn wanted(upload: Option<&str>) -> ApiResult<UploadId> {
     Ok(upload.and_then(upload_id).ok_or(OperationError::NoSuchUpload)?)
 }
 
-type By = axum::Extension<Caller>;
-
 /// Create or complete an upload
 ///
 /// Without `upload`, creates a multipart upload. The headers of this request are stored with the
@@ -243,7 +240,7 @@ pub(super) async fn begin_or_complete(
     let conditions = WriteConditions::from_headers(&head.headers)?;
     if let Some(upload) = begun.upload.as_deref() {
         refuse_unkept(&head.headers, |name| matches!(name, "if-match" | "if-none-match"))?;
-        return complete(&app, target, wanted(Some(upload))?, chosen, conditions).await;
+        return complete(&app, &caller, target, wanted(Some(upload))?, chosen, conditions).await;
     }
     if !conditions.is_empty() {
         return Err(misplaced("a condition before the completion"));
@@ -255,7 +252,10 @@ pub(super) async fn begin_or_complete(
         ));
     }
     let headers = object_headers::from_request(&head.headers)?;
-    let bucket = app.backend.bucket(&target.bucket).await?;
+    let bucket = app
+        .backend
+        .bucket(&caller, &target.bucket, WantedAction::put(&target.key))
+        .await?;
     let object = app.backend.object(&bucket, &target.key);
     let id = object.create_upload(caller.principal, headers, None).await?;
     let response = SortedJson(UploadBegun {
@@ -283,6 +283,7 @@ pub(super) async fn begin_or_complete(
 )]
 pub(super) async fn put_part(
     State(app): App,
+    caller: By,
     Target { bucket, key }: Target,
     Query(which): Query<PartQuery>,
     headers: HeaderMap,
@@ -292,7 +293,7 @@ pub(super) async fn put_part(
     let number = which.part.filter(|number| (1..=PART_NUMBER_MAX).contains(number));
     let number = number
         .ok_or_else(|| Problem::bad_request("part must be a number from 1 to 10000", "use for example &part=1"))?;
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let object = app.backend.object(&bucket, &key);
     let named = which.upload.and_then(|text| UploadName::parse(&text).ok());
     let upload = UploadName {
@@ -325,10 +326,18 @@ pub(super) async fn put_part(
 )]
 pub(super) async fn read(
     State(app): App,
+    caller: By,
     target: Target,
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadStatus>> {
-    let bucket = app.backend.bucket(&target.bucket).await?;
+    let bucket = app
+        .backend
+        .bucket(
+            &caller,
+            &target.bucket,
+            WantedAction::on_object("ListMultipartUploadParts", &target.key),
+        )
+        .await?;
     let id = wanted(which.upload.as_deref())?;
     let (info, parts) = app.backend.object(&bucket, &target.key).read_upload(id).await?;
     let parts = parts.into_iter().map(|part| PartHeld {
@@ -356,10 +365,18 @@ pub(super) async fn read(
 )]
 pub(super) async fn give_up(
     State(app): App,
+    caller: By,
     target: Target,
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadGivenUp>> {
-    let bucket = app.backend.bucket(&target.bucket).await?;
+    let bucket = app
+        .backend
+        .bucket(
+            &caller,
+            &target.bucket,
+            WantedAction::on_object("AbortMultipartUpload", &target.key),
+        )
+        .await?;
     let id = wanted(which.upload.as_deref())?;
     app.backend.object(&bucket, &target.key).abort_upload(id).await?;
     Ok(SortedJson(UploadGivenUp {
@@ -371,12 +388,16 @@ pub(super) async fn give_up(
 
 async fn complete(
     app: &RestState,
+    caller: &Caller,
     target: Target,
     id: UploadId,
     mut chosen: Chosen,
     conditions: WriteConditions,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&target.bucket).await?;
+    let bucket = app
+        .backend
+        .bucket(caller, &target.bucket, WantedAction::put(&target.key))
+        .await?;
     let object = app.backend.object(&bucket, &target.key);
     chosen.parts.sort_by_key(|part| part.number);
     let part = |ChosenPart { number, etag }| CompletedPart {

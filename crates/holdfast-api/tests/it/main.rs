@@ -14,6 +14,7 @@ mod registry_races;
 mod rest;
 mod rest_inputs;
 mod revocation;
+mod rights;
 mod s3_bodies;
 mod s3_objects;
 mod server;

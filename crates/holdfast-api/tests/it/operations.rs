@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_api::ingest::IncomingBody;
-use holdfast_api::operations::{Backend, OperationError as E};
+use holdfast_api::operations::{Backend, Caller, OperationError as E};
 use holdfast_api::server::MemoryNode;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::{ObjectKey, PartId, UploadId};
@@ -135,7 +135,11 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         replaces_headers: false,
         algorithm: None,
     };
-    let copy = other.copy(&source, changes, options()).await;
+    let caller = Caller {
+        principal: "key".into(),
+        ..Caller::default()
+    };
+    let copy = other.copy(&caller, &source, changes, options()).await;
     assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
 }
 

@@ -14,6 +14,7 @@ use crate::sign::call;
 
 const INTERVAL: Duration = Duration::from_millis(50);
 const LONG: Duration = Duration::from_secs(10);
+const READ_ONLY: &[u8] = br#"{"rights":["read"]}"#;
 
 fn with_key() -> (Server, String, String) {
     let server = Server::start_with(|config| config.limits.recheck_interval = INTERVAL);
@@ -38,13 +39,15 @@ fn a_rest_stream_ends_with_its_key() {
     for (path, method, action) in [
         ("/v1/cluster/events", "POST", "/disable"),
         ("/v1/cluster/stream", "DELETE", ""),
+        ("/v1/cluster/events", "PUT", "/policy"),
     ] {
         let (server, key, secret) = with_key();
         let revoke = format!("/v1/keys/{key}{action}");
         let mut watch = call("GET", path);
         (watch.key, watch.secret) = (key, secret);
         assert_ends(&server, &watch.bytes(), || {
-            request(&server, method, &revoke, &[], b"").status
+            let body = if method == "PUT" { READ_ONLY } else { b"" };
+            request(&server, method, &revoke, &[], body).status
         });
     }
 }
@@ -67,9 +70,25 @@ fn a_console_stream_ends_with_its_session_and_with_its_key() {
 }
 
 #[test]
-fn a_grpc_stream_ends_with_its_key() {
+fn a_console_stream_ends_when_its_key_gets_a_policy() {
     let (server, key, secret) = with_key();
-    let disable = format!("/v1/keys/{key}/disable");
+    let cookie = signed_in(&server, json!({ "access_key_id": key, "secret_access_key": secret })).unwrap();
+    let watch =
+        format!("GET /v1/cluster/stream HTTP/1.1\r\nhost: x\r\nholdfast-console: 1\r\ncookie: {cookie}\r\n\r\n");
+    assert_ends(&server, watch.as_bytes(), || {
+        request(&server, "PUT", &format!("/v1/keys/{key}/policy"), &[], READ_ONLY).status
+    });
+}
+
+#[test]
+fn a_grpc_stream_ends_with_its_key() {
+    assert_grpc_ends("POST", "disable", b"", tonic::Code::Unauthenticated);
+    assert_grpc_ends("PUT", "policy", READ_ONLY, tonic::Code::PermissionDenied);
+}
+
+fn assert_grpc_ends(method: &str, action: &str, body: &[u8], code: tonic::Code) {
+    let (server, key, secret) = with_key();
+    let revoke = format!("/v1/keys/{key}/{action}");
     let mut watch = tonic::Request::new(WatchRequest {});
     *watch.metadata_mut() = signed(&server, |call| {
         (call.path, call.key, call.secret) = ("/holdfast.v1.Cluster/Watch".to_owned(), key, secret);
@@ -81,8 +100,8 @@ fn a_grpc_stream_ends_with_its_key() {
             .unwrap()
             .into_inner();
         assert!(tokio::time::timeout(10 * INTERVAL, events.message()).await.is_err());
-        assert_eq!(request(&server, "POST", &disable, &[], b"").status, 200);
+        assert_eq!(request(&server, method, &revoke, &[], body).status, 200);
         let end = tokio::time::timeout(LONG, events.message()).await.unwrap();
-        assert_eq!(end.unwrap_err().code(), tonic::Code::Unauthenticated);
+        assert_eq!(end.unwrap_err().code(), code);
     });
 }

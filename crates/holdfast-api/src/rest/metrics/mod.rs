@@ -16,13 +16,12 @@ use holdfast_core::member::facts::Trust;
 use holdfast_core::member::state::MemberState;
 use holdfast_core::node::RoundStats;
 use holdfast_core::repair::RepairReport;
-use holdfast_node::client::ClusterClient;
 use http::header::CONTENT_TYPE;
 
 use super::App;
 use super::cluster::{soundness_name, state_name};
-use crate::authentication::Caller;
 use crate::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
+use crate::operations::{Backend, Caller};
 use crate::serve::{metrics_page, request_stats};
 use crate::server::{ClusterView, MemberStatus};
 pub(super) use orphans::OrphanGauge;
@@ -34,7 +33,8 @@ const COUNTS_AT_ONCE: usize = 8;
 
 /// Get metrics for Prometheus
 ///
-/// Needs no credentials. With credentials, the page also has the objects and bytes of each bucket.
+/// Needs no credentials. With the admin token or a key without a policy, the page also has the
+/// objects and bytes of each bucket that the client may list.
 #[utoipa::path(
     get, path = "/metrics", operation_id = "metrics", tag = "health", security(()),
     responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
@@ -61,8 +61,8 @@ pub(super) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     }
     process::write(&mut page);
     // Strangers must neither learn the names of buckets nor make the whole cluster count.
-    if caller.is_some() {
-        write_buckets(&mut page, &app.backend.client).await;
+    if let Some(caller) = caller {
+        write_buckets(&mut page, &app.backend, &caller).await;
     }
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
 }
@@ -268,11 +268,13 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
     );
 }
 
-async fn write_buckets(page: &mut MetricsPage, client: &ClusterClient) {
-    let registry = client.registry();
-    let counting = registry
-        .buckets()
-        .map(|bucket| async { Some((bucket.name.as_str(), client.count(bucket.settings).await.ok()?)) });
+async fn write_buckets(page: &mut MetricsPage, backend: &Backend, caller: &Caller) {
+    // Only the names come from this node's registry: a scrape must not wait for a majority.
+    let registry = backend.client.registry();
+    let counting = registry.buckets().map(|bucket| async {
+        let (_, count) = backend.counted_bucket(caller, &bucket.name).await.ok()?;
+        Some((bucket.name.as_str(), count))
+    });
     let counting: Vec<_> = counting.collect();
     let counted = stream::iter(counting).buffer_unordered(COUNTS_AT_ONCE);
     let counts: Vec<_> = counted.take_until(tokio::time::sleep(COUNTED_WITHIN)).collect().await;

@@ -1,13 +1,11 @@
-//! Grants: capabilities for one operation on one part, which any node accepts without asking
-//! others.
+//! Grants: capabilities for one operation on one part, which any node accepts.
 //!
 //! A grant allows reading one part of a given version, or sending one part of an upload. It ends in
 //! a MAC that only members can compute ([`crate::server::NodeControl::grant_code`]), and
 //! expires after minutes. It contains nothing that its holder may not know. Its bytes are specified
 //! in docs/format.md, "Grants", because nodes of two versions may read each other's grants.
 //!
-//! **Weak**: grants cannot be revoked. A grant works until it expires, even if its access key is
-//! disabled.
+//! **Invariant**: a grant allows no more than its access key may do at the time of use.
 
 use bytes::{Buf, BufMut};
 use holdfast_core::content::ManifestPart;
@@ -30,7 +28,7 @@ const BYTES_MAX: usize = 128 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX;
 /// The operation that a grant allows, and its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Grant {
-    /// Who requested the grant, for the log.
+    /// Who requested the grant: a [`crate::operations::Caller::subject`].
     pub(crate) principal: String,
     /// Expiry, in Unix milliseconds.
     pub(crate) expires_ms: u64,

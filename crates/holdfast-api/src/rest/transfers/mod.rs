@@ -12,8 +12,9 @@ use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
+use crate::authentication::Authenticator;
 use crate::clock::now_ms;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, RequestSource};
 use crate::problem::{ApiResult, Problem};
 pub(super) use grant::Grant;
 use grant::GrantError;
@@ -42,6 +43,18 @@ pub(super) fn grant_of(backend: &Backend, request: &Parts) -> ApiResult<Grant> {
             "the grant has expired",
             "request a new grant",
         ),
+    })
+}
+
+/// The client that asked for the grant, with the rights that it has now.
+pub(super) async fn caller_of(verifier: &Authenticator, grant: &Grant, source: RequestSource) -> ApiResult<Caller> {
+    verifier.resume(&grant.principal, source).await?.ok_or_else(|| {
+        Problem::new(
+            StatusCode::FORBIDDEN,
+            "denied",
+            "the access key that asked for the grant was disabled or deleted",
+            "request a new grant with another key",
+        )
     })
 }
 

@@ -21,9 +21,10 @@ use super::super::problem_responses::{
     AnyConflict, BadRequest, BodyFaults, NoSuchPart, NotGranted, ReadFaults, WriteFaults,
 };
 use super::super::upload::incoming;
-use super::super::{App, RestState};
+use super::super::{App, By, RestState};
 use super::denied;
 use super::grant::{Grant, GrantedOperation};
+use crate::operations::{Caller, WantedAction};
 use crate::problem::{ApiResult, Problem, ProblemJson};
 
 type Granted = axum::Extension<Grant>;
@@ -59,8 +60,12 @@ pub(in super::super) struct PartTaken {
     chosen: bool,
 }
 
-async fn bucket_of(app: &RestState, grant: &Grant) -> ApiResult<Arc<Bucket>> {
-    let bucket = app.backend.bucket(&grant.bucket).await?;
+async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<Arc<Bucket>> {
+    let wanted = match grant.may {
+        GrantedOperation::Read { .. } => WantedAction::get(&grant.key),
+        GrantedOperation::Write { .. } => WantedAction::put(&grant.key),
+    };
+    let bucket = app.backend.bucket(caller, &grant.bucket, wanted).await?;
     if bucket.settings.id != grant.bucket_id {
         return Err(Problem::no_such_bucket(&grant.bucket));
     }
@@ -84,10 +89,11 @@ async fn bucket_of(app: &RestState, grant: &Grant) -> ApiResult<Arc<Bucket>> {
 )]
 pub(in super::super) async fn read(
     State(app): App,
+    caller: By,
     axum::Extension(grant): Granted,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let bucket = bucket_of(&app, &grant).await?;
+    let bucket = bucket_of(&app, &caller, &grant).await?;
     let GrantedOperation::Read { part, .. } = grant.may else {
         return Err(denied("the grant permits sending a part, not reading one"));
     };
@@ -119,10 +125,11 @@ pub(in super::super) async fn read(
 )]
 pub(in super::super) async fn write(
     State(app): App,
+    caller: By,
     axum::Extension(grant): Granted,
     request: Request<Body>,
 ) -> ApiResult<SortedJson<PartTaken>> {
-    let bucket = bucket_of(&app, &grant).await?;
+    let bucket = bucket_of(&app, &caller, &grant).await?;
     let GrantedOperation::Write {
         upload,
         number,

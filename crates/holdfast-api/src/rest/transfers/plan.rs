@@ -24,9 +24,8 @@ use super::super::query::Query;
 use super::super::upload::Target;
 use super::super::uploads;
 use super::grant::{Grant, GrantedOperation};
-use crate::authentication::Caller;
 use crate::clock::now_ms;
-use crate::operations::Backend;
+use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 use crate::server::{ClusterView, NodeControl};
 
@@ -251,7 +250,7 @@ pub(in super::super) async fn read(
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
     let (version, manifest) = (&found.version, found.manifest()?);
     let view = app.backend.server.view();
@@ -260,7 +259,7 @@ pub(in super::super) async fn read(
         backend: &app.backend,
         bucket: &bucket,
         key: &key,
-        principal: &caller.principal,
+        principal: caller.subject(),
         expires_ms: expires_ms(options.expires_s),
     };
     let page = match &manifest {
@@ -370,14 +369,14 @@ pub(in super::super) async fn write(
             "request 1 to 64 parts, numbered 1 to 10000, of 1 byte to 5 GiB",
         ));
     }
-    let bucket = app.backend.bucket(&bucket).await?;
+    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {
         backend: &app.backend,
         bucket: &bucket,
         key: &key,
-        principal: &caller.principal,
+        principal: caller.subject(),
         expires_ms: expires_ms(options.expires_s),
     };
     let mut parts = Vec::with_capacity(usize::from(count));

@@ -1,0 +1,34 @@
+//! Keeps access keys with a policy to the routes about buckets and objects. The routes about the
+//! cluster name other teams' buckets and keys.
+
+use axum::extract::{MatchedPath, Request};
+
+use crate::operations::Caller;
+use crate::problem::{ApiResult, Problem};
+
+/// The routes whose handlers ask the policies. A new route is closed until it is listed here.
+const JUDGED_ROUTES: [&str; 14] = [
+    "/v1/buckets",
+    "/v1/buckets/{bucket}",
+    "/v1/buckets/{bucket}/chunks/{*key}",
+    "/v1/buckets/{bucket}/locate",
+    "/v1/buckets/{bucket}/meta/{*key}",
+    "/v1/buckets/{bucket}/objects",
+    "/v1/buckets/{bucket}/objects/",
+    "/v1/buckets/{bucket}/objects/{*key}",
+    "/v1/buckets/{bucket}/policy",
+    "/v1/buckets/{bucket}/share/{*key}",
+    "/v1/buckets/{bucket}/transfers/{*key}",
+    "/v1/buckets/{bucket}/uploads/{*key}",
+    "/v1/locate",
+    "/v1/transfers/part",
+];
+
+/// Runs before every handler. A route that needs no credentials has no caller.
+pub(super) async fn check(path: MatchedPath, request: Request) -> ApiResult<Request> {
+    let is_limited = request.extensions().get::<Caller>().is_some_and(Caller::is_limited);
+    if is_limited && !JUDGED_ROUTES.contains(&path.as_str()) {
+        return Err(Problem::limited_key());
+    }
+    Ok(request)
+}
