@@ -1,4 +1,5 @@
-"""`holdfast shell`: scripts against three real nodes, and a session at a terminal with history and completion."""
+"""`holdfast shell`: scripts against three real nodes, and a session at a terminal with history and completion.
+Also the commands about rights."""
 
 import json
 import os
@@ -190,5 +191,59 @@ with check("with a node killed the shell goes on, and names those that have a ke
     assert saved.startswith("saved in ") and named(saved) == NAMES - {f"node-{gone}"}, said
     assert re.search(r"meanwhile is owned by node-\d+", said) and "\nremoved from node-" in said, said
     nodes.start(gone)
+
+
+def holdfast(line: str, ok: int = 0, typed: bytes = b"", **environment: str) -> str:
+    """All that a command prints. With `typed` it runs at a terminal, which gets its complaints."""
+    ours, theirs = os.openpty()
+    os.write(ours, typed)
+    done = subprocess.run(
+        [nodes.BINARY, *line.split()], stdin=theirs if typed else subprocess.DEVNULL, stdout=subprocess.PIPE,
+        stderr=theirs if typed else subprocess.STDOUT, text=True, timeout=60, cwd=WORK, env={**ENVIRONMENT, **environment},
+    )
+    os.close(ours)
+    os.close(theirs)
+    assert done.returncode == ok, f"{line} ended with {done.returncode}: {done.stdout}"
+    return done.stdout
+
+
+def new_key(flags: str) -> dict[str, str]:
+    """The environment of a user who has only this key."""
+    return dict(re.findall(r"(\w+)=(\S+)", holdfast(f"key create {flags}")), HOLDFAST_ADMIN_TOKEN="")
+
+
+with check("the commands for objects work with a limited key, and a refusal points to the rights"):
+    holdfast("mb hf://team")
+    team = new_key("team --bucket team --rights read-write --prefix ours/ --for 30d")
+    assert re.search(r" team .* limited\n", holdfast("key ls"))
+    assert holdfast("ls", **team).split()[2:] == ["team"]
+    large = write_file(WORK / "tree/large", random_bytes(9 * harness.MIB))
+    holdfast("sync tree hf://team/ours", **team)
+    assert json.loads(holdfast("cp hf://team/ours/large back --json", **team))["via"] == "nodes"
+    assert file_digest(WORK / "back") == file_digest(large)
+    for verb in ("ls", "stat", "share"):
+        assert "ours/large" in holdfast(f"{verb} hf://team/ours/large", **team)
+    for line in ("ls hf://team", "cp back hf://team/x", "cp hf://team/x x", "stat hf://team/x", "rm -r hf://team/x"):
+        assert "holdfast key rights" in holdfast(line, ok=5, **team), line
+    holdfast("cp back hf://team/ours/", **new_key("drop --bucket team --rights write-only"))
+    assert holdfast("rm -r hf://team/ours", **team).count("removed") == 2
+
+with check("policy files work as editors and shells save them, or the cause is named"):
+    policy = holdfast(f"key rights {team['AWS_ACCESS_KEY_ID']}")
+    for saved in (policy.encode("utf-8-sig"), policy.encode("utf-16"), json.dumps({"Policy": policy}).encode()):
+        write_file(WORK / "policy", saved)
+        assert json.loads(holdfast("key create copy --policy policy --json"))["policy"] == policy
+    for text, cause in (("", "empty"), (policy.replace('"', "“"), "curly"), (policy.replace("s3:Put", "s3:Putt"), "s3:Putt")):
+        write_file(WORK / "policy", text.encode())
+        assert cause in holdfast("key create copy --policy policy", ok=2)
+    assert "--rights" in holdfast("key create careless --bucket team", ok=2)
+
+with check("a bucket becomes public only after a yes, and --public replaces no other policy"):
+    assert "needs no key" in holdfast("bucket policy team --public", ok=2)
+    holdfast("bucket policy team --public", ok=1, typed=b"\n")
+    assert "no policy" in holdfast("bucket policy team")
+    assert "team/web/*" in holdfast("bucket policy team --public --prefix web/", typed=b"yes\n")
+    assert "another policy" in holdfast("bucket policy team --public --yes", ok=1)
+    assert json.loads(holdfast("bucket policy hf://team --json"))["public"]
 
 harness.finish()

@@ -79,7 +79,7 @@ pub enum CliCommand {
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Show details of a bucket, or recover objects of a deleted one
+    /// Show details of a bucket, change its policy, or recover objects of a deleted one
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Show the members and the state of the cluster

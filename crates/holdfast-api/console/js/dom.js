@@ -97,6 +97,8 @@ export function table(caption, columns, rows) {
       h("tbody", {}, rows.map((row) => h("tr", {}, row.map(cell))))));
 }
 
+export const field = (label, input) => h("label", { class: "field" }, label, input);
+
 /** Terms and values. */
 export function facts(pairs) {
   return h("dl", { class: "facts" },
@@ -124,7 +126,7 @@ export function confirm({ question, detail, word, button, refuse = "Keep", act, 
       keydown: (event) => { if (event.key === "Escape") form.remove(); },
     },
   },
-  h("h2", {}, question), detail && h("p", { class: "dim break" }, detail),
+  h("h2", {}, question), detail && h("div", { class: "dim break" }, detail),
   h("div", { class: "row" }, h("span", {}, "Type ", h("code", {}, word)), input, go,
     h("button", { type: "button", on: { click: () => form.remove() } }, refuse)));
   setTimeout(() => input.focus());

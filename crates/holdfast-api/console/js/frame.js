@@ -3,6 +3,7 @@
 import { h, put, sign } from "./dom.js";
 import { span } from "./format.js";
 import { live, on } from "./live.js";
+import { mayOpen } from "./router.js";
 
 const PAGES = [
   ["buckets", "/console/buckets", "Buckets"],
@@ -14,7 +15,7 @@ const PAGES = [
 ];
 
 /** The navigation entry of pages that have none of their own. */
-const OF_PAGE = { objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
+const OF_PAGE = { access: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
 const words = h("p", {});
@@ -35,6 +36,7 @@ export function mountFrame({ session, openPalette, signOut }) {
     h("button", { type: "button", class: "find", "aria-keyshortcuts": "Control+K /", on: { click: openPalette } }, "Find", h("kbd", {}, "Ctrl K")),
     h("span", {}, "Signed in as ", h("span", { class: "mono" }, session.principal)),
     h("button", { type: "button", on: { click: signOut } }, "Sign out")));
+  if (session.limited) return;
   top.after(sentence);
   for (const kind of ["view", "lost"]) on(kind, tell);
   tell();
@@ -51,9 +53,9 @@ export function unmountFrame() {
 }
 
 /** Marks the current page in the navigation. */
-export function mark(page) {
+export function mark(page, session) {
   const current = OF_PAGE[page] || page;
-  put(nav, PAGES.map(([name, path, title]) =>
+  put(nav, PAGES.filter(([name]) => mayOpen(session, name)).map(([name, path, title]) =>
     h("a", { href: path, "aria-current": name === current ? "page" : null }, title)));
 }
 

@@ -111,6 +111,7 @@ async function follow(signal) {
     try {
       const answer = await fetch("/v1/cluster/stream", { headers: HEADERS, signal });
       if (answer.status === 401) return void tell("over");
+      if (answer.status === 403) tell("denied");
       if (!answer.ok) throw new Error(String(answer.status));
       wait = 500;
       await read(answer.body.pipeThrough(new TextDecoderStream()).getReader());

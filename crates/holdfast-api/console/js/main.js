@@ -1,11 +1,11 @@
 // Entry point: shows the sign-in form, or the page of the current URL.
 
-import { Problem, ask, onSignedOut, send } from "./api.js";
+import { Problem, onSignedOut, send } from "./api.js";
 import { h, put, skeleton } from "./dom.js";
 import { mark, mountFrame, unmountFrame } from "./frame.js";
 import { hush, listen, on } from "./live.js";
 import { mountNotices, problemSheet, say, sayProblem } from "./notice.js";
-import { follow, route } from "./router.js";
+import { follow, go, mayOpen, route } from "./router.js";
 
 const RENEW_MS = 4 * 60 * 1000;
 
@@ -21,8 +21,9 @@ async function show() {
   const { signal } = leaving;
   const here = { ...route(), session, signal };
   if (!session) return signIn();
+  if (!mayOpen(session, here.page)) return go("/console/buckets", { replace: true });
   document.title = `${here.title} · Holdfast`;
-  mark(here.page);
+  mark(here.page, session);
   if (!here.page) {
     put(main, h("h1", {}, "This page does not exist"), h("p", {}, h("a", { href: "/console/" }, "Go to the buckets")));
     return;
@@ -36,7 +37,7 @@ async function show() {
     await showPage(main, here);
   } catch (problem) {
     if (signal.aborted || problem.name === "AbortError") return;
-    console.error(problem);
+    if (problem.status !== 403) console.error(problem);
     put(main, problemSheet(problem, show));
   } finally {
     clearTimeout(late);
@@ -53,7 +54,7 @@ async function signIn() {
 function begin(told) {
   session = told;
   mountFrame({ session, openPalette, signOut });
-  listen();
+  if (!session.limited) listen();
   clearInterval(renewal);
   renewal = setInterval(renew, RENEW_MS);
   show();
@@ -79,7 +80,11 @@ async function signOut() {
 
 async function renew() {
   // If this fails, the next request reports it.
-  await ask("GET", "/console/session").catch(() => {});
+  const now = await send("GET", "/console/session").catch(() => null);
+  if (!now || !session || now.limited === session.limited) return;
+  hush();
+  unmountFrame();
+  begin(now);
 }
 
 async function openPalette() {
@@ -98,6 +103,7 @@ addEventListener("keydown", (event) => {
 mountNotices();
 onSignedOut(end);
 on("over", end);
+on("denied", renew);
 follow(() => {
   show();
   scrollTo(0, 0);

@@ -5,7 +5,7 @@ import { get } from "./api.js";
 import { h, put } from "./dom.js";
 import { bytes } from "./format.js";
 import { live } from "./live.js";
-import { go, paths } from "./router.js";
+import { go, mayOpen, paths } from "./router.js";
 
 const SHOWN_MAX = 12;
 const OBJECTS_MAX = 8;
@@ -40,7 +40,7 @@ export function open({ session, signOut }) {
       ...(live.view?.members || []).map((one) => entry(one.name, "node", paths.node(one.name))),
       entry("New bucket", "action", "/console/buckets?new=1"),
       { title: "Sign out", kind: "action", act: signOut },
-    ];
+    ].filter(({ title }) => mayOpen(session, title.toLowerCase()));
     get("/v1/buckets").then(({ buckets }) => {
       found.push(...buckets.map((one) => entry(one.name, "bucket", paths.bucket(one.name))));
       find();

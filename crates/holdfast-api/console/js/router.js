@@ -4,6 +4,7 @@ const ROUTES = [
   [/^\/console\/ring\/?$/, "ring", "Ring"],
   [/^\/console(?:\/buckets)?\/?$/, "buckets", "Buckets"],
   [/^\/console\/buckets\/([^/]+)\/object$/, "object", "Object"],
+  [/^\/console\/buckets\/([^/]+)\/access$/, "access", "Access"],
   [/^\/console\/buckets\/([^/]+)\/?$/, "objects", "Objects"],
   [/^\/console\/nodes\/?$/, "nodes", "Nodes"],
   [/^\/console\/nodes\/([^/]+)$/, "node", "Node"],
@@ -13,7 +14,11 @@ const ROUTES = [
   [/^\/console\/keys\/?$/, "keys", "Keys"],
 ];
 
+/** A limited key may not look at the cluster. */
+export const mayOpen = (session, page) => !session.limited || !["ring", "nodes", "node", "activity", "keys"].includes(page);
+
 export const paths = {
+  access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,
   bucket: (name, query = {}) => withQuery(`/console/buckets/${encodeURIComponent(name)}`, query),
   object: (bucket, key) => withQuery(`/console/buckets/${encodeURIComponent(bucket)}/object`, { key }),
   node: (name) => `/console/nodes/${encodeURIComponent(name)}`,

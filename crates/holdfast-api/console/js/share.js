@@ -28,7 +28,7 @@ export function shareForm(bucket, key) {
 const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
 /** Commands that read an object. */
-export function copyAs(bucket, key, region) {
+export function copyAs(bucket, key, { region, limited }) {
   const endpoint = live.view?.members.find((one) => one.self)?.s3 || "";
   const path = key.split("/").map(encodeURIComponent).join("/");
   // Unless told otherwise, curl resolves `a/../b` to `b`.
@@ -39,8 +39,10 @@ export function copyAs(bucket, key, region) {
     curl: `curl -O${asIs} --aws-sigv4 aws:amz:${region}:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" ${quoted(`${endpoint}/${bucket}/${path}`)}`,
     "s3://": `s3://${bucket}/${key}`,
   };
+  // A limited key is not told the addresses of nodes.
+  const offered = limited ? ["holdfast", "s3://"] : Object.keys(kinds);
   const shown = h("div");
-  const buttons = h("div", { class: "group", role: "group", "aria-label": "Copy as" }, Object.keys(kinds).map((kind) =>
+  const buttons = h("div", { class: "group", role: "group", "aria-label": "Copy as" }, offered.map((kind) =>
     h("button", { type: "button", on: { click: () => choose(kind) } }, kind)));
   const choose = (kind) => {
     for (const button of buttons.children) button.setAttribute("aria-pressed", String(button.textContent === kind));

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use clap::{Args, Subcommand, ValueEnum};
+use holdfast_s3::names::check_bucket_name;
 use rusty_s3::Method;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
+use crate::client::bucket_policy::{self, BucketPolicyArgs};
 use crate::client::connection::{RestArgs, S3Args};
 use crate::client::orphans::{self, OrphansArgs};
 use crate::client::print::Printer;
@@ -61,7 +63,19 @@ pub enum BucketCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    Policy(BucketPolicyArgs),
     Orphans(OrphansArgs),
+}
+
+/// Reads an argument that is BUCKET or hf://BUCKET.
+pub fn bucket_name(text: &str) -> Result<String, &'static str> {
+    let name = text
+        .strip_prefix("hf://")
+        .or_else(|| text.strip_prefix("s3://"))
+        .unwrap_or(text)
+        .trim_end_matches('/');
+    check_bucket_name(name).map_err(|_| "write the name of one bucket; a folder goes into --prefix")?;
+    Ok(name.to_owned())
 }
 
 /// Runs `mb`.
@@ -130,6 +144,7 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
 pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     match command {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
+        BucketCommand::Policy(args) => bucket_policy::run(args, json).await,
         BucketCommand::Orphans(args) => orphans::run(args, json).await,
     }
 }
@@ -150,6 +165,9 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
         if let Some(value) = text(&answer, name) {
             out.line(format!("{name:8} {value}"), || json!(null))?;
         }
+    }
+    if answer["public"] == true {
+        out.line("public   yes", || json!(null))?;
     }
     out.finish()
 }

@@ -26,7 +26,7 @@ use crate::client::s3_response::check_document;
 use crate::client::transfer::{self, TransferClient};
 use crate::client::upload::{ObjectMetadata, body_text};
 use crate::client::uri::{HfUri, PathOrUri, check_key};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 
 /// Copy files to, from and within the cluster
 #[derive(Args, Debug)]
@@ -375,7 +375,14 @@ pub async fn copy_in_cluster(s3: &S3Client, from: &HfUri, to: &HfUri) -> Result<
 
 async fn copy_object_to(s3: Arc<S3Client>, from: HfUri, to: HfUri) -> Result<Copied, Failure> {
     copy_in_cluster(&s3, &from, &to).await?;
-    let head = s3.send(S3Request::object(Method::Head, &to.bucket, &to.key)).await?;
+    let head = match s3.send(S3Request::object(Method::Head, &to.bucket, &to.key)).await {
+        // The access key may be allowed only to write at the target.
+        Err(failure) if failure.exit == Exit::Denied => {
+            s3.send(S3Request::object(Method::Head, &from.bucket, &from.key))
+                .await?
+        }
+        head => head?,
+    };
     let bytes = head
         .headers()
         .get("content-length")
@@ -409,7 +416,7 @@ fn no_such_prefix(uri: &HfUri) -> Failure {
         format!("no key begins with {uri}"),
         format!("list all keys with `holdfast ls -r hf://{}`", uri.bucket),
     )
-    .exit(crate::failure::Exit::NotFound)
+    .exit(Exit::NotFound)
 }
 
 /// Encodes a key for a header that holds a URL path.

@@ -4,22 +4,29 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use crate::client::connection::RestArgs;
+use crate::client::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
 use crate::client::list::short_date;
 use crate::client::print::{Printer, table};
 use crate::client::rest::{RestClient, list, text};
-use crate::failure::Failure;
+use crate::failure::{Changes, Failure};
 
 /// Manage access keys
 #[derive(Subcommand, Debug)]
 pub enum KeyCommand {
     /// Create a key and print it. The secret is not shown again
+    ///
+    /// Without --rights or --policy, the key has all rights in all buckets.
     Create {
         /// Name of the key, for people
         name: String,
         #[command(flatten)]
+        limits: KeyLimitArgs,
+        #[command(flatten)]
         rest: RestArgs,
     },
+    Rights(KeyRightsArgs),
     /// List all keys, without their secrets
+    #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
         rest: RestArgs,
@@ -51,10 +58,8 @@ pub enum KeyCommand {
 pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     match command {
-        KeyCommand::Create { name, rest } => {
-            let key = RestClient::from_args(&rest)?
-                .post(&["keys"], json!({ "name": name }))
-                .await?;
+        KeyCommand::Create { name, limits, rest } => {
+            let key = create(&RestClient::from_args(&rest)?, &name, limits.fields()?).await?;
             if json {
                 out.line("", || key)?;
             } else {
@@ -68,9 +73,10 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 )?;
             }
         }
+        KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
         KeyCommand::List { rest } => {
             let answer = RestClient::from_args(&rest)?.get(&["keys"], &[]).await?;
-            let mut rows = table(&["access key", "name", "state", "created"]);
+            let mut rows = table(&["access key", "name", "state", "created", "rights"]);
             for key in list(&answer, "keys") {
                 if json {
                     out.line("", || key.clone())?;
@@ -79,7 +85,8 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 let shown = |field| text(key, field).unwrap_or_default().to_owned();
                 // The root key is as old as the cluster, and the date of that is not kept.
                 let created = text(key, "created").map_or_else(|| "at founding".to_owned(), short_date);
-                rows.add([shown("access_key_id"), shown("name"), shown("state"), created]);
+                let rights = text(key, "policy").map_or("all", |_| "limited").to_owned();
+                rows.add([shown("access_key_id"), shown("name"), shown("state"), created, rights]);
             }
             if !json {
                 out.lines(rows, || Value::Null)?;
@@ -96,6 +103,27 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         }
     }
     out.finish()
+}
+
+async fn create(rest: &RestClient, name: &str, limits: Option<Value>) -> Result<Value, Failure> {
+    let is_limited = limits.is_some();
+    let mut fields = limits.unwrap_or_default();
+    fields["name"] = name.into();
+    let key = rest.post(&["keys"], fields).await?;
+    // An earlier release may ignore the limits. The secret of such a key must not be handed out.
+    if is_limited && text(&key, "policy").is_none() {
+        let id = text(&key, "access_key_id").unwrap_or_default();
+        let changes = match rest.delete(&["keys", id]).await {
+            Ok(_) => Changes::None,
+            Err(_) => Changes::Partial(format!("the key {id} was created with all rights; delete it")),
+        };
+        return Err(Failure::new(
+            "the server runs a release that cannot limit keys",
+            "upgrade all nodes and gateways, and try again",
+        )
+        .changes(changes));
+    }
+    Ok(key)
 }
 
 async fn set_state(rest: &RestArgs, id: &str, command: &str, out: &mut Printer) -> Result<(), Failure> {

@@ -6,6 +6,7 @@
 
 pub mod body_upload;
 pub mod bucket;
+pub mod bucket_policy;
 pub mod cluster;
 pub mod conditions;
 pub mod connect_error;
@@ -18,6 +19,7 @@ pub mod file_tree;
 pub mod free_space;
 pub mod health;
 pub mod key;
+pub mod key_rights;
 pub mod list;
 pub mod local_node;
 pub mod member_endpoints;
@@ -25,6 +27,7 @@ pub mod mtime;
 pub mod object;
 pub mod orphans;
 pub mod output_target;
+pub mod policy_file;
 pub mod print;
 pub mod progress;
 pub mod remove;

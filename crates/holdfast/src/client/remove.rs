@@ -11,7 +11,7 @@ use crate::client::file_tree::as_folder;
 use crate::client::list::page;
 use crate::client::print::Printer;
 use crate::client::s3::{S3Client, S3Request};
-use crate::client::s3_response::{element, elements, unreadable};
+use crate::client::s3_response::{element, elements, policy_advice, unreadable};
 use crate::client::uri::HfUri;
 use crate::failure::{Changes, Exit, Failure};
 
@@ -85,7 +85,11 @@ async fn exists(s3: &S3Client, uri: &HfUri) -> Result<bool, Failure> {
     if uri.key.is_empty() || uri.key.ends_with('/') {
         return Ok(false);
     }
-    let first = page(s3, uri, "", None).await?.entries.into_iter().next();
+    let first = match page(s3, uri, "", None).await {
+        // A key that is limited to `reports/` may not list `reports`, but it may empty the folder.
+        Err(failure) if failure.exit == Exit::Denied => None,
+        listed => listed?.entries.into_iter().next(),
+    };
     Ok(first.is_some_and(|entry| entry.key == uri.key))
 }
 
@@ -173,6 +177,11 @@ pub async fn remove_page(s3: &S3Client, uri: &HfUri, keys: &[String]) -> Result<
                 part("Code"),
                 part("Message")
             );
+            if let Some(advice) = policy_advice(&part("Message")) {
+                return Err(Failure::new(what, advice)
+                    .exit(Exit::Denied)
+                    .changes(Changes::Partial("other objects may have been deleted".into())));
+            }
             Err(Failure::new(what, "run the command again")
                 .exit(Exit::Failed)
                 .changes(Changes::Unknown))

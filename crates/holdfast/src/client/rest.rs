@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::client::connect_error::ConnectError;
 use crate::client::connection::{RestArgs, error_chain, http, http_without_timeout};
+use crate::client::s3_response::policy_advice;
 use crate::failure::{Changes, Exit, Failure};
 
 pub struct RestClient {
@@ -193,7 +194,7 @@ pub struct Body {
 }
 
 impl Body {
-    fn json(value: &Value) -> Self {
+    pub fn json(value: &Value) -> Self {
         Self {
             bytes: value.to_string().into_bytes(),
             kind: "application/json",
@@ -317,7 +318,10 @@ fn failure_of_answer(status: u16, answer: &Value, what: &str, writes: bool) -> F
         _ => Changes::None,
     };
     let (own_advice, exit) = match status {
-        401 | 403 => ("check HOLDFAST_ADMIN_TOKEN", Exit::Denied),
+        401 | 403 => (
+            policy_advice(&message).unwrap_or("check HOLDFAST_ADMIN_TOKEN"),
+            Exit::Denied,
+        ),
         404 => (
             "check the name; `holdfast ls` lists buckets, and `holdfast key list` lists keys",
             Exit::NotFound,

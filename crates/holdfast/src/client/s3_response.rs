@@ -203,7 +203,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
         .exit(Exit::Denied),
         "AccessDenied" => Failure::new(
             format!("access to {at} was denied{}", reason_suffix(message)),
-            "check with `holdfast key list` that the key is enabled",
+            policy_advice(message).unwrap_or("check the key and its secret; `holdfast key list` shows whether it is enabled, and `holdfast key rights ID` what it may do"),
         )
         .exit(Exit::Denied),
         "SlowDown" | "ServiceUnavailable" => Failure::new(
@@ -223,6 +223,23 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
             format!("{at}: {code}{}", reason_suffix(message)),
             "see the S3 documentation for this error code, and the node's log",
         ),
+    }
+}
+
+/// What to do if the message is a refusal by a policy. A wrong key has the same error code.
+pub fn policy_advice(message: &str) -> Option<&'static str> {
+    if message.contains(" may not s3:ListBucket ") {
+        Some(
+            "if the key is limited to a prefix, name all of it, as in hf://BUCKET/PREFIX/; an administrator sees the rights with `holdfast key rights ID` and `holdfast bucket policy BUCKET`",
+        )
+    } else if message.contains(" may not s3:") {
+        Some(
+            "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and until when",
+        )
+    } else if message.contains("BlockPublicPolicy") {
+        Some("if the bucket shall be public, first run `aws s3api delete-public-access-block --bucket BUCKET`")
+    } else {
+        None
     }
 }
 

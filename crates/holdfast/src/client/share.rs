@@ -73,6 +73,11 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
 }
 
 fn seconds(text: &str) -> Option<u64> {
+    duration_s(text).filter(|seconds| *seconds <= 7 * DAY_S)
+}
+
+/// Reads a time such as `30d`.
+pub fn duration_s(text: &str) -> Option<u64> {
     let (count, unit_s) = UNITS
         .iter()
         .find_map(|(unit, unit_s)| Some((text.strip_suffix(*unit)?, *unit_s)))?;
@@ -80,7 +85,7 @@ fn seconds(text: &str) -> Option<u64> {
         .parse::<u64>()
         .ok()?
         .checked_mul(unit_s)
-        .filter(|seconds| (1..=7 * DAY_S).contains(seconds))
+        .filter(|seconds| *seconds > 0)
 }
 
 #[cfg(test)]

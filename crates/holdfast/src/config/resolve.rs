@@ -154,6 +154,7 @@ fn first_key(settings: &NodeSettings) -> Result<Option<AccessKey>, Failure> {
         name: "first".to_owned(),
         created_ms: 0,
         state: KeyState::Enabled,
+        policy: None,
     }))
 }
 

@@ -7,7 +7,7 @@ import { live, on } from "../live.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { paths } from "../router.js";
 
-export async function show(main, { query, signal }) {
+export async function show(main, { query, session, signal }) {
   const list = h("div");
   const asked = h("div");
   const form = newBucket(() => load(), signal);
@@ -21,7 +21,7 @@ export async function show(main, { query, signal }) {
   async function load() {
     const { buckets } = await get("/v1/buckets", {}, signal);
     if (!buckets.length) {
-      put(list, h("div", { class: "sheet" }, empty("There is no bucket yet.", command("holdfast mb hf://photos"))));
+      put(list, h("div", { class: "sheet" }, session.limited ? empty("This key has no bucket.") : empty("There is no bucket yet.", command("holdfast mb hf://photos"))));
       return;
     }
     const figures = new Map(buckets.map((one) => [one.name, [h("span", {}, "…"), h("span", {}, "…")]]));
@@ -41,7 +41,8 @@ export async function show(main, { query, signal }) {
     put(list, h("div", { class: "sheet" }, table("Buckets",
       [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
       buckets.map((one) => [
-        h("a", { href: paths.bucket(one.name) }, one.name), ...figures.get(one.name),
+        [h("a", { href: paths.bucket(one.name) }, one.name), one.public && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "public")]],
+        ...figures.get(one.name),
         h("span", { title: `A write needs ${one.w} copies on disk, a read asks ${one.r}` }, `${one.n} (w ${one.w}, r ${one.r})`),
         one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", when(one.created),
         h("button", { type: "button", class: "plain", "aria-label": `Delete ${one.name}`, on: { click: () => remove(one) } }, "Delete"),

@@ -17,7 +17,7 @@ export async function show(main, { name, query, session, signal }) {
   document.title = `${leaf(key)} · Holdfast`;
   let known;
   try {
-    known = await metaOf(name, key, live.view?.members, signal);
+    known = await (session.limited ? get(at(name, "meta", key), {}, signal) : metaOf(name, key, live.view?.members, signal));
   } catch (problem) {
     if (problem.status !== 404) throw problem;
     known = { versions: [] };
@@ -51,8 +51,9 @@ export async function show(main, { name, query, session, signal }) {
       h("a", { href: paths.conflict(name, key) }, "Resolve the conflict")),
     h("div", { class: "wide-narrow" },
       h("div", {}, h("section", { class: "sheet" }, preview(name, key, version, { signal })),
-        h("section", { class: "sheet" }, h("h2", {}, "Replicas"), replicas(known)), chunks),
-      h("div", {}, h("section", { class: "sheet" }, h("h2", {}, "Metadata"), aboutOf(version)), shareForm(name, key), copyAs(name, key, session.region))));
+        !session.limited && [h("section", { class: "sheet" }, h("h2", {}, "Replicas"), replicas(known)), chunks]),
+      h("div", {}, h("section", { class: "sheet" }, h("h2", {}, "Metadata"), aboutOf(version)), shareForm(name, key), copyAs(name, key, session))));
+  if (session.limited) return;
   try {
     put(chunks, h("h2", {}, "Body"), body(await get(at(name, "chunks", key), {}, signal)));
   } catch (problem) {

@@ -17,6 +17,11 @@ export async function show(main, { name, query, signal }) {
   const chosen = new Set();
   const list = h("div", { class: "sheet" });
   const asked = h("div");
+  const access = h("a", { class: "button", href: paths.access(name), hidden: true }, "Access");
+  get(`/v1/buckets/${encodeURIComponent(name)}/policy`, {}, signal).then((told) => {
+    access.hidden = false;
+    if (told.public) access.before(h("span", { class: "tag watch" }, "public"));
+  }).catch((problem) => { access.hidden = problem.status === 403; });
   const remove = h("button", { type: "button", class: "danger", hidden: true, on: { click: () => confirmRemoval() } });
 
   const find = h("input", {
@@ -38,6 +43,7 @@ export async function show(main, { name, query, signal }) {
 
   put(main,
     h("div", { class: "head" }, crumbs(name, prefix), h("div", { class: "row push" }, remove,
+      access,
       h("button", { type: "button", on: { click: () => folderInput.click() } }, "Upload folder"),
       h("button", { type: "button", class: "main", on: { click: () => filesInput.click() } }, "Upload files"))),
     filesInput, folderInput,
@@ -62,10 +68,13 @@ export async function show(main, { name, query, signal }) {
 
   async function load(from, behind) {
     const page = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`,
-      { prefix: from, delimiter: "/", after: behind, limit: PAGE }, signal);
+      { prefix: from, delimiter: "/", after: behind, limit: PAGE }, signal).catch((problem) => {
+      if (problem.status !== 403) throw problem;
+    });
     chosen.clear();
     choose();
     main.querySelector(".crumbs").replaceWith(crumbs(name, from));
+    if (!page) return void put(list, empty("This key may not list these objects. If it is limited to a prefix, type all of that above."));
     put(list, page.objects.length || page.prefixes.length
       ? rows(name, page, chosen, choose)
       : nothing(name, from), pager(name, from, behind, page.next));

@@ -12,7 +12,7 @@ use crate::client::connect_error::ConnectError;
 use crate::client::connection::{Endpoints, S3Args, error_chain, http};
 use crate::client::local_node::LocalNode;
 use crate::client::rest::{address, failure_of, read, wrong_port};
-use crate::client::s3_response::wrong_clock;
+use crate::client::s3_response::{policy_advice, wrong_clock};
 use crate::failure::{Exit, Failure};
 
 pub struct SignedRestClient {
@@ -116,7 +116,7 @@ impl SignedRestClient {
 
 /// The node refused the access key, not the administrator's token.
 fn with_access_key_advice(failure: Failure) -> Failure {
-    if failure.exit != Exit::Denied {
+    if failure.exit != Exit::Denied || policy_advice(&failure.what).is_some() {
         return failure;
     }
     let advice =

@@ -1,0 +1,65 @@
+// The fields that say what an access key may do, and the sheet that changes that.
+
+import { send } from "./api.js";
+import { field, h, put } from "./dom.js";
+import { problemSheet, say } from "./notice.js";
+import { inWords, policyInput } from "./policy.js";
+
+const CHOICES = [["all", "all rights in all buckets"], ["read", "read-only"], ["read,write", "read-write"],
+  ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["policy", "a policy in JSON"]];
+
+/** `read()` gives the fields of a request, or null for a key without limits. */
+export function rightsFields(policy) {
+  const kind = h("select", {}, CHOICES.map(([value, title]) => h("option", { value }, title)));
+  const buckets = h("input", { placeholder: "* for all", autocapitalize: "none" });
+  const prefix = h("input", { placeholder: "all objects", autocapitalize: "none" });
+  const until = h("input", { type: "datetime-local" });
+  const text = policyInput(policy);
+  const short = [field("Buckets, with commas", buckets), field("Prefix", prefix), field("Until (local time)", until)];
+  const long = field("Policy", text);
+  const update = () => {
+    long.hidden = text.disabled = kind.value !== "policy";
+    for (const one of short) one.hidden = ["all", "policy"].includes(kind.value);
+    // A forgotten field must not open all buckets.
+    buckets.required = !short[0].hidden;
+  };
+  kind.value = policy ? "policy" : "all";
+  kind.addEventListener("change", update);
+  update();
+  const read = () => {
+    if (kind.value === "all") return null;
+    if (kind.value === "policy") return { policy: text.value };
+    return {
+      rights: kind.value.split(","), buckets: buckets.value !== "*" ? buckets.value.split(/[\s,]+/).filter(Boolean) : undefined,
+      prefix: prefix.value || undefined, until: until.value ? new Date(until.value).toISOString() : undefined,
+    };
+  };
+  return { fields: [h("div", { class: "row" }, field("Rights", kind), short), long], read };
+}
+
+export const rightsInWords = ({ policy }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights in all buckets."),
+  h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
+
+export function rightsSheet(key, changed) {
+  const { fields, read } = rightsFields(key.policy);
+  const title = `Rights of ${key.name || key.access_key_id}`;
+  const wrong = h("div");
+  const save = h("button", { type: "submit", class: "main" }, "Replace the rights");
+  const form = h("form", { class: "sheet stack new", "aria-label": title, on: { submit: async (event) => {
+    event.preventDefault();
+    save.disabled = true;
+    try {
+      const limits = read() ?? undefined;
+      const now = await send(limits ? "PUT" : "DELETE", `/v1/keys/${encodeURIComponent(key.access_key_id)}/policy`, limits);
+      form.replaceWith(rightsSheet(now, changed));
+      say("The rights are replaced.");
+      changed();
+    } catch (problem) {
+      put(wrong, problemSheet(problem));
+      save.disabled = false;
+    }
+  } } }, h("h2", { class: "break" }, title), rightsInWords(key), fields, wrong,
+  h("div", { class: "row" }, save, h("button", { type: "button", on: { click: () => form.remove() } }, "Close")));
+  setTimeout(() => form.querySelector("select").focus());
+  return form;
+}

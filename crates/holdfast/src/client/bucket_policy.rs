@@ -1,0 +1,128 @@
+//! `bucket policy`: shows, sets or removes the policy of a bucket.
+//!
+//! **Invariant**: a bucket becomes public only after a yes. The node decides what is public.
+//!
+//! **Weak**: `--public` reads the policy and then writes it. A policy set in between is replaced.
+
+use std::io::{IsTerminal, Write, stderr, stdin};
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use holdfast_s3::policy::PolicyHolder;
+use holdfast_s3::policy::ready_made::public_read;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::client::bucket::bucket_name;
+use crate::client::connection::RestArgs;
+use crate::client::policy_file::{self, indented};
+use crate::client::print::Printer;
+use crate::client::rest::{Body, RestClient, text};
+use crate::failure::Failure;
+
+/// Show or change the policy of a bucket, or make its objects public
+#[derive(Args, Debug)]
+pub struct BucketPolicyArgs {
+    /// The bucket, as BUCKET or hf://BUCKET
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    /// Replace the policy by the JSON in this file; - for standard input
+    #[arg(long, value_name = "FILE", group = "change")]
+    set: Option<PathBuf>,
+    /// Let anybody read the objects without a key, but not list them
+    #[arg(long, group = "change")]
+    public: bool,
+    /// With --public: only objects whose keys begin with this text, for example web/
+    // An unset shell variable must not open the whole bucket.
+    #[arg(long, requires = "public", conflicts_with_all = ["set", "remove"], value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Remove the policy
+    #[arg(long, group = "change")]
+    remove: bool,
+    /// Do not ask before the bucket becomes public
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+/// Runs `bucket policy`.
+pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
+    let (rest, name) = (RestClient::from_args(&args.rest)?, args.bucket.as_str());
+    let path = ["buckets", name, "policy"];
+    let answer = if let Some(file) = &args.set {
+        let policy = policy_file::read(file, PolicyHolder::Bucket(name))?;
+        set(&rest, &args, &policy, "read what this policy allows to \"*\"").await?
+    } else if args.public {
+        make_public(&rest, &args).await?
+    } else if args.remove {
+        rest.delete(&path).await?
+    } else {
+        rest.get(&path, &[]).await?
+    };
+    let (policy, is_public) = (text(&answer, "policy"), answer["public"] == true);
+    let mut out = Printer::new(json);
+    out.lines(
+        policy.map_or_else(|| format!("hf://{name} has no policy"), indented),
+        || json!({ "bucket": name, "policy": policy, "public": is_public }),
+    )?;
+    out.finish()?;
+    if is_public && !json {
+        let _ = writeln!(
+            stderr(),
+            "hf://{name} is PUBLIC. `holdfast bucket policy {name} --remove` ends that."
+        );
+    }
+    Ok(())
+}
+
+async fn make_public(rest: &RestClient, args: &BucketPolicyArgs) -> Result<Value, Failure> {
+    let (name, prefix) = (args.bucket.as_str(), args.prefix.as_deref().unwrap_or_default());
+    let policy = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
+    let before = rest.get(&["buckets", name, "policy"], &[]).await?;
+    // Not even --yes replaces another policy, which may hold a `Deny`.
+    if text(&before, "policy").is_some_and(|before| indented(before) != indented(&policy)) {
+        return Err(Failure::new(
+            format!("hf://{name} has another policy, which --public would replace"),
+            format!(
+                "save it with `holdfast bucket policy {name} > FILE`, add a statement and use --set FILE; or --remove it first"
+            ),
+        ));
+    }
+    let opened = format!("read all present and future objects that begin with hf://{name}/{prefix}");
+    set(rest, args, &policy, &opened).await
+}
+
+/// `opened` says what strangers could do if the policy is public.
+async fn set(rest: &RestClient, args: &BucketPolicyArgs, policy: &str, opened: &str) -> Result<Value, Failure> {
+    let path = ["buckets", &args.bucket, "policy"];
+    let put = |is_confirmed: bool| {
+        let body = Body::json(&json!({ "policy": policy, "confirm_public": is_confirmed }));
+        rest.try_write(Method::PUT, &path, &[], Some(body))
+    };
+    let mut outcome = put(args.yes).await?;
+    if outcome.as_ref().is_err_and(|refused| refused.code == "would_be_public") {
+        confirm(&format!(
+            "this makes hf://{} public: anybody who reaches the cluster needs no key to {opened}",
+            args.bucket
+        ))?;
+        outcome = put(true).await?;
+    }
+    outcome.map_err(|refused| refused.failure)
+}
+
+fn confirm(warning: &str) -> Result<(), Failure> {
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(Failure::usage(warning, "add --yes if you mean that"));
+    }
+    let _ = write!(stderr(), "warning: {warning}\nType yes to go on: ");
+    let mut answer = String::new();
+    if stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "the answer was not yes",
+        "to show one object for a while, use `holdfast share`",
+    ))
+}
