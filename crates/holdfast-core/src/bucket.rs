@@ -1,6 +1,7 @@
 //! Buckets and access keys as the registry keeps them (rules B1–B3).
 
 use alloc::string::String;
+use alloc::sync::Arc;
 
 use crate::ids::BucketId;
 
@@ -48,6 +49,16 @@ pub struct Bucket {
     /// how often the name was deleted.
     pub state: BucketState,
     pub deletions: u32,
+    pub access: BucketAccess,
+}
+
+/// Who may use a bucket, beside what the policies of keys say. Only front ends understand it.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct BucketAccess {
+    /// The bucket policy, as JSON.
+    pub policy: Option<Arc<str>>,
+    /// The switches of S3's public access block, one bit each.
+    pub public_access_block: Option<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +113,8 @@ pub struct AccessKey {
     pub name: String,
     pub created_ms: u64,
     pub state: KeyState,
+    /// What the key may do, as JSON. `None`: everything, in every bucket.
+    pub policy: Option<Arc<str>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

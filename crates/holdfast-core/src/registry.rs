@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use crate::bucket::{AccessKey, Bucket, BucketSettings, BucketState, KeyState};
+use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState};
 use crate::ids::{BucketId, SYSTEM_BUCKET};
 
 /// All buckets and access keys that this node knows, deleted ones included.
@@ -28,6 +28,20 @@ pub enum RegistryEntry {
 }
 
 impl RegistryEntry {
+    /// Whether a release of format level 1 can read the entry. Rights are no extension, because a
+    /// release that passed over them would allow everything.
+    #[must_use]
+    pub fn is_of_level_1(&self) -> bool {
+        match self {
+            Self::Bucket(bucket) => {
+                !bucket.settings.strict
+                    && bucket.state != BucketState::Deleting
+                    && bucket.access == BucketAccess::default()
+            }
+            Self::Key(key) => key.policy.is_none(),
+        }
+    }
+
     #[must_use]
     pub fn row_key(&self) -> String {
         match self {

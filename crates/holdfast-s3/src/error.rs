@@ -30,7 +30,7 @@ error_codes! {
     BAD_REQUEST: AuthorizationHeaderMalformed AuthorizationQueryParametersError BadDigest EntityTooLarge
         EntityTooSmall IllegalLocationConstraintException IncompleteBody InvalidArgument InvalidBucketName
         InvalidDigest InvalidPart InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidURI KeyTooLongError
-        MalformedPOSTRequest MalformedTrailerError MalformedXML MaxMessageLengthExceeded MetadataTooLarge
+        MalformedPolicy MalformedPOSTRequest MalformedTrailerError MalformedXML MaxMessageLengthExceeded MetadataTooLarge
         MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch;
     FORBIDDEN: AccessDenied InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration

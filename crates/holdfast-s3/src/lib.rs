@@ -28,6 +28,7 @@ pub mod multipart;
 pub mod names;
 pub mod object_headers;
 pub mod operation;
+pub mod policy;
 pub mod preconditions;
 pub mod range;
 pub mod request;

@@ -24,3 +24,6 @@ pub const EXPIRES_S_MAX: u64 = 7 * 24 * 3600;
 pub const CONDITION_ETAGS_MAX: usize = 32;
 /// Longest ETag in the condition of a write. Those of Holdfast have at most 38 bytes.
 pub const CONDITION_ETAG_BYTES_MAX: usize = 256;
+
+/// Bytes of a policy, as for AWS's bucket policies.
+pub const POLICY_BYTES_MAX: usize = 20 * 1024;

@@ -9,6 +9,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use crate::checksum::Algorithm;
 use crate::error::ErrorCode::{AccessDenied, InvalidRequest, InvalidURI, RequestHeaderSectionTooLarge};
 use crate::error::{S3Error, S3Result};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::policy::ListingScope;
 use crate::signature::{self, CONTENT_SHA256, Signature};
 use crate::url::{self, Parameters};
 use crate::{headers, names};
@@ -105,6 +107,30 @@ impl S3Head {
         }
         self.head.headers.extend(lifted);
         Ok(())
+    }
+
+    /// Whether a policy may allow the request although it has no signature. As in AWS, a stranger must
+    /// not choose the headers of the answer: a link could make a page of any public file.
+    pub fn is_anonymous_read(&self) -> bool {
+        let needs_signature =
+            |name: &str| matches!(name, "Signature" | "X-Amz-Signature") || name.starts_with("response-");
+        !self.head.headers.contains_key(AUTHORIZATION)
+            && self.head.method.is_safe()
+            && !self.bucket.is_empty()
+            && !self.query.iter().any(|(name, _)| needs_signature(name))
+    }
+
+    /// What the request asks for if it is a listing.
+    pub fn listing_scope(&self) -> ListingScope<'_> {
+        ListingScope {
+            prefix: self.query.get("prefix").unwrap_or_default(),
+            delimiter: self.query.get("delimiter").unwrap_or_default(),
+            keys_max: self
+                .query
+                .get("max-keys")
+                .and_then(headers::number)
+                .unwrap_or(PAGE_ENTRIES_MAX.into()),
+        }
     }
 
     /// The signature in the query or in `Authorization`. Refuses a request without one, and one

@@ -21,18 +21,21 @@ use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 use holdfast_s3::preconditions::PreconditionResult;
 use http_body_util::BodyDataStream;
 
-use super::{Backend, BackendResult, CommittedObject, FoundObject, ObjectRef, OperationError, WriteOptions};
+use super::{
+    Backend, BackendResult, Caller, CommittedObject, FoundObject, ObjectRef, OperationError, WantedAction, WriteOptions,
+};
 use crate::ingest::IncomingBody;
 
 impl ObjectRef<'_> {
     /// Creates or replaces this object with a copy.
     pub async fn copy(
         self,
+        caller: &Caller,
         from: &CopyFrom,
         copy: CopyChanges,
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
-        let source = SourceObject::find(self.backend, from).await?;
+        let source = SourceObject::find(self.backend, caller, from).await?;
         self.copy_version(&source, copy, options).await
     }
 
@@ -72,10 +75,11 @@ impl ObjectRef<'_> {
         self,
         upload: UploadName,
         number: u16,
+        caller: &Caller,
         from: &CopyFrom,
         range: Option<Range<u64>>,
     ) -> BackendResult<UploadPart> {
-        let source = SourceObject::find(self.backend, from).await?;
+        let source = SourceObject::find(self.backend, caller, from).await?;
         let range = range.unwrap_or(0..source.found.version.content.size);
         let body = source.body(range, DeclaredDigests::default()).await?;
         self.put_part(upload, number, body).await.map_err(blame_source)
@@ -94,8 +98,13 @@ pub(super) struct SourceObject<'a> {
 
 impl<'a> SourceObject<'a> {
     /// A copy has no 304, so an unmodified source is a failed precondition, too.
-    async fn find(backend: &'a Backend, from: &'a CopyFrom) -> BackendResult<Self> {
-        let (bucket, key) = (backend.bucket(&from.bucket).await?, &from.key);
+    async fn find(backend: &'a Backend, caller: &Caller, from: &'a CopyFrom) -> BackendResult<Self> {
+        let (bucket, key) = (
+            backend
+                .bucket(caller, &from.bucket, WantedAction::get(&from.key))
+                .await?,
+            &from.key,
+        );
         let found = backend.object(&bucket, key).get(WantedBodies::Newest).await?;
         match from
             .preconditions

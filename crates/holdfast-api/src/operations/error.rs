@@ -14,6 +14,8 @@ pub type BackendResult<T> = Result<T, OperationError>;
 pub enum OperationError {
     Read(ReadFault),
     Write(WriteError),
+    /// Policies do not allow the request. The text says who may not do what.
+    Denied(String),
     NoSuchBucket(String),
     BucketNotStrict(String),
     NoSuchKey(String),
@@ -56,6 +58,7 @@ impl fmt::Display for OperationError {
         match self {
             Self::Read(fault) => write!(f, "the read failed: {fault:?}"),
             Self::Write(error) => write!(f, "the write failed: {error:?}"),
+            Self::Denied(why) => f.write_str(why),
             Self::NoSuchBucket(name) => write!(f, "the bucket {name} does not exist"),
             Self::BucketNotStrict(name) => write!(
                 f,

@@ -18,9 +18,9 @@ mod list;
 mod multipart;
 mod orphans;
 mod put;
+mod rights;
 pub(crate) mod samples;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::bucket::Bucket;
@@ -34,6 +34,7 @@ pub use get::{ChosenVersion, FoundObject};
 pub use list::UploadPage;
 pub use multipart::PartPage;
 pub use put::{CommittedObject, WriteOptions};
+pub use rights::{Caller, RequestSource, WantedAction};
 
 use crate::server::{NotReady, PreferenceLists, Server, SharedReadiness};
 use samples::RequestSamples;
@@ -46,6 +47,7 @@ pub struct Backend {
     pub body_idle_timeout: Duration,
     pub(crate) samples: RequestSamples,
     readiness: SharedReadiness,
+    policies: rights::PolicyCache,
 }
 
 impl Backend {
@@ -57,20 +59,27 @@ impl Backend {
             body_idle_timeout,
             samples: RequestSamples::new(),
             readiness: SharedReadiness::default(),
+            policies: rights::PolicyCache::default(),
         }
-    }
-
-    /// The bucket of this name, with its current settings.
-    pub async fn bucket(&self, name: &str) -> BackendResult<Arc<Bucket>> {
-        let bucket = self.client.bucket(name).await?;
-        bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
     }
 
     /// Creates a bucket, or returns the existing one. A client that asks for a strict bucket relies
     /// on it, so any other bucket of that name is an error.
-    pub async fn create_bucket(&self, name: &str, new: CreateBucket) -> BackendResult<CreateBucketOutcome> {
+    pub async fn create_bucket(
+        &self,
+        caller: &Caller,
+        name: &str,
+        new: CreateBucket,
+    ) -> BackendResult<CreateBucketOutcome> {
         let wants_strict = new.strict;
-        let outcome = self.client.create_bucket(name, new).await?;
+        let outcome = match self.authorize_creation(caller, name).await? {
+            Some(bucket) => CreateBucketOutcome {
+                bucket,
+                created: false,
+                coordinator: self.server.view().node,
+            },
+            None => self.client.create_bucket(name, new).await?,
+        };
         if wants_strict && !outcome.bucket.settings.strict {
             return Err(OperationError::BucketNotStrict(name.to_owned()));
         }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::condition::WriteCondition;
 use holdfast_core::ids::BucketId;
 use holdfast_core::registry::{N_DEFAULT, bucket_id, default_shards};
@@ -45,7 +45,7 @@ impl Backend {
 }
 
 /// A bucket whose row a later one of its name has replaced. Homes assume the defaults for it.
-const fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
+fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
     Bucket {
         name,
         settings: BucketSettings {
@@ -63,6 +63,7 @@ const fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
         conflict: Conflict::Newest,
         state: BucketState::Deleted,
         deletions: 0,
+        access: BucketAccess::default(),
     }
 }
 

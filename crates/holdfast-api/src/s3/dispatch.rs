@@ -22,13 +22,16 @@ use http::{HeaderValue, Response, StatusCode};
 
 use super::body::DecodedBody;
 use super::{S3App, errors};
-use crate::operations::{BackendResult, CommittedObject, FoundObject, ObjectRef, OperationError, WriteOptions};
+use crate::operations::{
+    BackendResult, Caller, CommittedObject, FoundObject, ObjectRef, OperationError, WantedAction, WriteOptions,
+};
 
 pub(super) struct Call {
     pub(super) app: Arc<S3App>,
     pub(super) request: S3Head,
-    /// The id of the access key that signed.
-    pub(super) principal: String,
+    pub(super) caller: Caller,
+    /// What policies must allow.
+    pub(super) action: &'static str,
 }
 
 impl Call {
@@ -42,7 +45,7 @@ impl Call {
         let (S3App { backend, account, .. }, name) = (&*self.app, &self.request.bucket);
         let response = match operation {
             S3Operation::ListBuckets(query) => {
-                let all = backend.client.buckets().await.map_err(OperationError::Read)?;
+                let all = backend.visible_buckets(&self.caller).await?;
                 buckets::list(
                     account,
                     &query,
@@ -52,15 +55,25 @@ impl Call {
             S3Operation::CreateBucket { region, is_strict } => {
                 buckets::check_region(account, region.as_deref())?;
                 let new = CreateBucket {
-                    owner: self.principal.clone(),
+                    owner: self.caller.principal.clone(),
                     strict: is_strict,
                     ..CreateBucket::default()
                 };
-                let outcome = backend.create_bucket(name, new).await?;
+                let outcome = backend.create_bucket(&self.caller, name, new).await?;
                 buckets::created(account, name, outcome.created)?
             }
+            S3Operation::DeleteObjects(list) => self.delete_many(list).await?,
             operation => {
-                let bucket = backend.bucket(name).await?;
+                let is_listing = matches!(
+                    operation,
+                    S3Operation::ListObjects(_) | S3Operation::ListMultipartUploads(_)
+                );
+                let wanted = WantedAction {
+                    action: self.action,
+                    key: &self.request.key,
+                    listing: is_listing.then(|| self.request.listing_scope()),
+                };
+                let bucket = backend.bucket(&self.caller, name, wanted).await?;
                 return self
                     .run_in_bucket(backend.object(&bucket, &self.request.key), operation, &mut body)
                     .await;
@@ -89,28 +102,33 @@ impl Call {
                 let written = object.put(body.incoming(), headers, options).await?;
                 object_result(&written).posted(request, request.object_url(endpoint), &success)
             }
-            S3Operation::CopyObject(source, changes, conditions) => {
-                object_result(&object.copy(&source, changes, options("CopyObject", conditions)).await?).copied()
-            }
+            S3Operation::CopyObject(source, changes, conditions) => object_result(
+                &object
+                    .copy(&self.caller, &source, changes, options("CopyObject", conditions))
+                    .await?,
+            )
+            .copied(),
             S3Operation::DeleteObject(conditions) => {
                 let result = object.delete(options("DeleteObject", conditions.clone())).await;
                 deleted(result.map(drop), &conditions)?;
                 empty(StatusCode::NO_CONTENT)
             }
-            S3Operation::DeleteObjects(list) => self.delete_many(bucket, list).await,
+            S3Operation::Access(operation) => Box::pin(app.bucket_access(bucket, operation)).await?,
             S3Operation::GetObjectAttributes(query) => {
                 let with_parts = query.wants("ObjectParts");
                 describe(&object.get(wanted(with_parts)).await?, with_parts)?.attributes(&query)?
             }
             S3Operation::CreateMultipartUpload(headers, checksum) => writes::upload_created(
                 request,
-                object.create_upload(self.principal.clone(), headers, checksum).await?,
+                object
+                    .create_upload(self.caller.principal.clone(), headers, checksum)
+                    .await?,
             ),
             S3Operation::UploadPart(upload, number) => {
                 part_result(&object.put_part(upload, number, body.incoming()).await?).put_part()
             }
             S3Operation::UploadPartCopy(upload, number, source, range) => {
-                part_result(&object.copy_part(upload, number, &source, range).await?).copied_part()
+                part_result(&object.copy_part(upload, number, &self.caller, &source, range).await?).copied_part()
             }
             S3Operation::CompleteMultipartUpload(upload, completion) => {
                 let whole = object.complete_upload(UploadId(upload.id), &completion).await?;
@@ -138,7 +156,9 @@ impl Call {
                     .map_err(errors::bucket_not_deleted)?;
                 empty(StatusCode::NO_CONTENT)
             }
-            S3Operation::ListBuckets(_) | S3Operation::CreateBucket { .. } => unreachable!("these need no bucket"),
+            S3Operation::ListBuckets(_) | S3Operation::CreateBucket { .. } | S3Operation::DeleteObjects(_) => {
+                unreachable!("the caller has answered these")
+            }
             S3Operation::Unset(answer) => {
                 if !object.key.is_empty() {
                     object.get(WantedBodies::None).await?;
@@ -154,12 +174,20 @@ impl Call {
         let invocation = self.request.head.headers.get("amz-sdk-invocation-id");
         WriteOptions {
             condition: object.s3_condition(conditions),
-            ..object.write_options(&self.principal, operation, invocation.map(HeaderValue::as_bytes))
+            ..object.write_options(&self.caller.principal, operation, invocation.map(HeaderValue::as_bytes))
         }
     }
 
-    async fn delete_many(&self, bucket: &Bucket, mut list: DeleteList) -> S3Response {
+    async fn delete_many(&self, mut list: DeleteList) -> S3Result<S3Response> {
         let backend = &self.app.backend;
+        let keys: Vec<&str> = list.entries.iter().map(|entry| entry.key.as_str()).collect();
+        let (bucket, judged) = backend
+            .bucket_for_deletions(&self.caller, &self.request.bucket, &keys)
+            .await?;
+        let bucket: &Bucket = &bucket;
+        for (entry, judged) in list.entries.iter_mut().zip(judged) {
+            entry.error = judged.err().map(Into::into).or(entry.error.take());
+        }
         let accepted: Vec<_> = list.entries.iter_mut().filter(|entry| entry.error.is_none()).collect();
         let keys = accepted.iter().enumerate().map(|(index, entry)| {
             // A key may stand in the list twice. With two conditions, that makes two writes.
@@ -176,7 +204,7 @@ impl Call {
             let error = deleted(result, &entry.conditions).err();
             entry.error = error.map(|error| errors::retry_conflict(error, &self.request, !entry.conditions.is_empty()));
         }
-        writes::deleted(&list)
+        Ok(writes::deleted(&list))
     }
 }
 

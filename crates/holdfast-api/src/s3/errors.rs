@@ -7,9 +7,9 @@ use holdfast_core::condition::Unmet;
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::client::DeleteBucketFault;
 use holdfast_s3::error::ErrorCode::{
-    BadDigest, BucketNotEmpty, ConditionalRequestConflict, EntityTooSmall, InternalError, InvalidArgument,
-    InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML, NoSuchBucket, NoSuchKey,
-    OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
+    AccessDenied, BadDigest, BucketNotEmpty, ConditionalRequestConflict, EntityTooSmall, InternalError,
+    InvalidArgument, InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML, NoSuchBucket,
+    NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
 };
 use holdfast_s3::error::S3Error;
 use holdfast_s3::request::S3Head;
@@ -25,6 +25,7 @@ impl From<OperationError> for S3Error {
         let code = match error {
             E::Read(fault) => return read_failed(&fault),
             E::Write(error) => return write_failed(&error),
+            E::Denied(why) => return AccessDenied.because(format!("Access Denied: {why}.")),
             E::Invalid(error) => return error,
             E::NoSuchBucket(name) => {
                 return NoSuchBucket

@@ -1,6 +1,7 @@
 //! The S3 front end. It takes each request through the steps of [`holdfast_s3`], and adds what that
 //! library does without: the socket, the clock, the secrets, and the calls of [`crate::operations`].
 
+mod access;
 mod body;
 mod dispatch;
 mod errors;
@@ -16,6 +17,7 @@ use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::error::ErrorCode::InvalidAccessKeyId;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::S3Operation;
+use holdfast_s3::policy::action_of;
 use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::response::{self, Account};
 use holdfast_s3::signature::{Signature, SignedPayload};
@@ -26,7 +28,7 @@ use http_body::Body as _;
 use hyper::body::Incoming;
 
 use crate::clock::now_ms;
-use crate::operations::{Backend, OperationError};
+use crate::operations::{Backend, Caller, OperationError, RequestSource};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody};
 use body::DecodedBody;
@@ -38,6 +40,7 @@ pub struct S3App {
     backend: Arc<Backend>,
     endpoint: S3Endpoint,
     account: Account,
+    root_key_id: Option<String>,
     rest_port: OtherPort,
     documents: MemoryBudget,
     /// Anybody can send the fields of a form, so they must not compete with documents.
@@ -61,6 +64,7 @@ impl S3App {
                 region: config.region.clone(),
             },
             backend,
+            root_key_id: config.root_key_id.clone(),
             rest_port: OtherPort::rest(config),
             documents: MemoryBudget::default(),
             form_fields: MemoryBudget::default(),
@@ -92,7 +96,8 @@ impl S3App {
         }
         let is_head = head.method == http::Method::HEAD;
         let body = RequestBody::new(body, log.note().clone(), held_back, self.backend.body_idle_timeout);
-        let mut response = self.answer(head, body, &log).await.unwrap_or_else(|error| {
+        let source = RequestSource::new(connection.remote.ip(), self.endpoint.is_https, &head.headers);
+        let mut response = self.answer(head, source, body, &log).await.unwrap_or_else(|error| {
             let response = response::error(&error, log.path(), log.request_id());
             response.map(|document| if is_head { Body::empty() } else { document.into() })
         });
@@ -103,6 +108,7 @@ impl S3App {
     async fn answer(
         self: &Arc<Self>,
         head: Parts,
+        source: RequestSource,
         mut body: RequestBody,
         log: &AccessLogEntry,
     ) -> S3Result<Response<Body>> {
@@ -117,12 +123,23 @@ impl S3App {
             _ => None,
         };
         let now_s = now_ms() / 1000;
-        let signature = match &form {
-            Some(form) => form.fields.signature(&self.endpoint)?,
-            None => request.signature(&self.endpoint, now_s)?,
+        let (caller, payload) = if request.is_anonymous_read() {
+            (
+                Caller {
+                    source,
+                    ..Caller::default()
+                },
+                SignedPayload::Unsigned,
+            )
+        } else {
+            let signature = match &form {
+                Some(form) => form.fields.signature(&self.endpoint)?,
+                None => request.signature(&self.endpoint, now_s)?,
+            };
+            let verified = self.verify(&signature, source).await?;
+            log.note().identify(row.name, Some(signature.key_id));
+            verified
         };
-        let payload = self.verify(&signature).await?;
-        log.note().identify(row.name, Some(signature.key_id.clone()));
 
         let (operation, body, _memory) = if let Some(form) = form {
             let (operation, declared, first) = form.fields.into_put(&mut request, form.reader, now_s)?;
@@ -140,7 +157,8 @@ impl S3App {
         let call = Call {
             app: Arc::clone(self),
             request,
-            principal: signature.key_id,
+            caller,
+            action: action_of(row.name),
         };
         // A client that looks at the status only would take an early 200 for a race that it has won.
         let is_copy = matches!(operation, S3Operation::CopyObject(..) | S3Operation::UploadPartCopy(..));
@@ -151,7 +169,7 @@ impl S3App {
         call.run(operation, body).await
     }
 
-    async fn verify(&self, signature: &Signature) -> S3Result<SignedPayload> {
+    async fn verify(&self, signature: &Signature, source: RequestSource) -> S3Result<(Caller, SignedPayload)> {
         match self
             .backend
             .client
@@ -159,7 +177,15 @@ impl S3App {
             .await
             .map_err(OperationError::Read)?
         {
-            Some(key) if key.state == KeyState::Enabled => signature.verify(&key.secret),
+            Some(key) if key.state == KeyState::Enabled => {
+                let caller = Caller {
+                    manages_keys: self.root_key_id.as_ref() == Some(&key.id),
+                    principal: key.id,
+                    policy: key.policy,
+                    source,
+                };
+                Ok((caller, signature.verify(&key.secret)?))
+            }
             // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.
             _ => Err(InvalidAccessKeyId
                 .because("The AWS Access Key Id you provided does not exist in our records.")

@@ -4,12 +4,13 @@
 //! of extensions, and a program that does not know them writes them back unchanged. All other
 //! formats get a new version when they grow, and it is written once every member can read it.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Conflict, KeyState};
+use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
 use crate::codec::{DecodeError, Decoder, Encoder};
-use crate::content::{Manifest, ManifestPart};
+use crate::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
 use crate::ids::{ActorId, PartId, Tick, UploadId};
 use crate::registry::RegistryEntry;
 use crate::request::{ObjectCount, UploadInfo, UploadPart, UploadState};
@@ -81,6 +82,21 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(160 + extensions.len());
     writer.u8(SIDE_VERSION);
     match entry {
+        RegistryEntry::Bucket(bucket) if bucket.access != BucketAccess::default() => {
+            writer.u8(2);
+            write_bucket(&mut writer, bucket);
+            bucket.access.policy.write(&mut writer);
+            bucket.access.public_access_block.write(&mut writer);
+        }
+        RegistryEntry::Key(
+            key @ AccessKey {
+                policy: Some(policy), ..
+            },
+        ) => {
+            writer.u8(3);
+            write_access_key(&mut writer, key);
+            policy.write(&mut writer);
+        }
         RegistryEntry::Bucket(bucket) => {
             writer.u8(0);
             write_bucket(&mut writer, bucket);
@@ -106,6 +122,26 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
     let entry = match reader.u8()? {
         0 => RegistryEntry::Bucket(read_bucket(&mut reader)?),
         1 => RegistryEntry::Key(read_access_key(&mut reader)?),
+        2 => {
+            let bucket = read_bucket(&mut reader)?;
+            let access = BucketAccess {
+                policy: Field::read(&mut reader)?,
+                public_access_block: Field::read(&mut reader)?,
+            };
+            if access == BucketAccess::default() {
+                return Err(DecodeError::NotCanonical {
+                    what: "access to a bucket",
+                });
+            }
+            RegistryEntry::Bucket(Bucket { access, ..bucket })
+        }
+        3 => {
+            let key = read_access_key(&mut reader)?;
+            RegistryEntry::Key(AccessKey {
+                policy: Some(Field::read(&mut reader)?),
+                ..key
+            })
+        }
         tag => {
             return Err(DecodeError::BadTag {
                 what: "kind of registry entry",
@@ -148,6 +184,19 @@ fn read_version(reader: &mut Decoder<'_>, what: &'static str) -> Result<(), Deco
     match reader.u8()? {
         SIDE_VERSION => Ok(()),
         version => Err(DecodeError::UnknownVersion { what, version }),
+    }
+}
+
+/// A policy. An entry is an inline body, so no policy is longer than one.
+impl Field for Arc<str> {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        to.str(self);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.text("policy", INLINE_BYTES_MAX).map(Self::from)
     }
 }
 
@@ -365,6 +414,7 @@ fn read_bucket(from: &mut Decoder<'_>) -> Result<Bucket, DecodeError> {
             }
         },
         deletions: from.varint_u32("number of deletions")?,
+        access: BucketAccess::default(),
     })
 }
 
@@ -397,5 +447,6 @@ fn read_access_key(from: &mut Decoder<'_>) -> Result<AccessKey, DecodeError> {
                 });
             }
         },
+        policy: None,
     })
 }

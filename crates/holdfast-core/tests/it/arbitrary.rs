@@ -1,7 +1,7 @@
 //! Random values of everything that has a format, within the limits of `wire::limit`.
 
 use bytes::Bytes;
-use holdfast_core::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Conflict, KeyState};
+use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
 use holdfast_core::content::{BodyForm, Content, Manifest, ManifestPart, StoredBody, VersionKind};
 use holdfast_core::context::Context;
 use holdfast_core::fingerprint::Digest;
@@ -226,6 +226,7 @@ fn bucket() -> BoxedStrategy<RegistryEntry> {
                 conflict,
                 state,
                 deletions,
+                access: BucketAccess::default(),
             })
         })
         .boxed()
@@ -245,6 +246,7 @@ fn access_key() -> BoxedStrategy<RegistryEntry> {
                 name,
                 created_ms,
                 state,
+                policy: None,
             })
         })
         .boxed()

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdfast_core::announcement::{Announcement, FormerActor, PriorKnowledge};
-use holdfast_core::bucket::{AccessKey, Bucket, BucketSettings, BucketState, Conflict, KeyState};
+use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
 use holdfast_core::chord::{ChordPeer, Hop};
 use holdfast_core::content::{BodyForm, Content, Manifest, ManifestPart, StoredBody, VersionKind};
 use holdfast_core::context::Context;
@@ -206,6 +206,7 @@ pub fn bucket() -> Bucket {
         conflict: Conflict::Siblings,
         state: BucketState::Deleted,
         deletions: 129,
+        access: BucketAccess::default(),
     }
 }
 
@@ -216,6 +217,7 @@ pub fn access_key() -> AccessKey {
         name: "backup".to_string(),
         created_ms: 1_750_000_000_000,
         state: KeyState::Disabled,
+        policy: None,
     }
 }
 
@@ -228,6 +230,29 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
             "entry-bucket-strict",
             row(
                 RegistryEntry::Bucket(crate::round_samples::strict_bucket()),
+                Bytes::new(),
+            ),
+        ),
+        (
+            "entry-bucket-access",
+            row(
+                RegistryEntry::Bucket(Bucket {
+                    access: BucketAccess {
+                        policy: Some("{}".into()),
+                        public_access_block: Some(5),
+                    },
+                    ..bucket()
+                }),
+                Bytes::new(),
+            ),
+        ),
+        (
+            "entry-key-policy",
+            row(
+                RegistryEntry::Key(AccessKey {
+                    policy: Some("{}".into()),
+                    ..access_key()
+                }),
                 Bytes::new(),
             ),
         ),

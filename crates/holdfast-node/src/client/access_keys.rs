@@ -104,12 +104,13 @@ impl ClusterClient {
             name: "root".into(),
             created_ms: 0,
             state: KeyState::Enabled,
+            policy: None,
         }
     }
 
     /// Changes an access key. `change` gets the key as it is stored, deleted or not, and returns
     /// `None` to leave it; it is called again if another change comes first. Returns the key as the
-    /// cluster has it afterwards. A key that is not enabled is refused everywhere by then.
+    /// cluster has it afterwards. The change holds everywhere by then.
     pub async fn change_access_key(
         &self,
         id: &str,
@@ -122,7 +123,7 @@ impl ClusterClient {
             .await?;
         let key = key_in(changed.entry.as_ref());
         // Also if another request has made the change: that may have been a moment ago.
-        if key.as_ref().is_some_and(|key| key.state != KeyState::Enabled) {
+        if key.is_some() {
             sleep(KEY_LEASE).await;
         }
         Ok(key)
@@ -135,10 +136,9 @@ impl ClusterClient {
             created_ms: unix_ms(),
             ..key
         };
-        let stored = self
-            .change_access_key(&key.id, |stored| stored.is_none().then(|| key.clone()))
-            .await?;
-        Ok(stored.unwrap_or(key))
+        let change = |stored: Option<&RegistryEntry>| stored.is_none().then(|| RegistryEntry::Key(key.clone()));
+        let stored = self.change_entry(access_key_row_key(&key.id), change).await?;
+        Ok(key_in(stored.entry.as_ref()).unwrap_or(key))
     }
 }
 
@@ -202,6 +202,7 @@ mod tests {
             name: "in use".into(),
             created_ms: 1,
             state: KeyState::Enabled,
+            policy: None,
         };
         let gateway = Arc::new(Gateway {
             key: key.clone(),

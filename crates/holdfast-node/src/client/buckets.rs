@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::ids::{NodeId, RequestId};
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
 use holdfast_core::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 
+use super::key_leases::KEY_LEASE;
 use super::registry::{ChangedEntry, unix_ms, unread};
 use super::requests::WRITE_DEADLINE_MS;
 use super::{ClusterClient, ClusterSize};
@@ -127,6 +128,34 @@ impl ClusterClient {
         })
     }
 
+    /// Changes who may use a bucket. `change` is called again if another change comes first. Returns
+    /// what the bucket has afterwards, once gateways have forgotten what it had before.
+    pub async fn change_bucket_access(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut BucketAccess) + Sync,
+    ) -> Result<BucketAccess, WriteError> {
+        let same =
+            |entry: Option<&RegistryEntry>| existing(entry).filter(|stored| stored.settings.id == bucket.settings.id);
+        let replace = |entry: Option<&RegistryEntry>| {
+            let stored = same(entry)?;
+            let mut changed = Bucket::clone(&stored);
+            change(&mut changed.access);
+            // A higher version would tell homes that a deletion in progress was called off (rule B5).
+            changed.settings.version += u64::from(changed.state == BucketState::Live);
+            (changed.access != stored.access).then_some(RegistryEntry::Bucket(changed))
+        };
+        let changed = self.change_entry(bucket_row_key(&bucket.name), replace).await?;
+        let stored = same(changed.entry.as_ref()).ok_or(WriteError {
+            state: StateChange::Unchanged,
+            fault: WriteFault::BucketDeleted,
+        })?;
+        if stored.settings.version > 1 {
+            tokio::time::sleep(KEY_LEASE).await;
+        }
+        Ok(stored.access.clone())
+    }
+
     /// Deletes a bucket that holds no object and no open upload. Returns the node that coordinated
     /// the write.
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
@@ -176,6 +205,7 @@ impl CreateBucket {
             conflict: self.conflict,
             state: BucketState::Live,
             deletions,
+            access: BucketAccess::default(),
         })
     }
 }

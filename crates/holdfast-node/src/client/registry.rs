@@ -122,12 +122,12 @@ impl ClusterClient {
     /// While a member runs a release without rounds, what that release can read is written plainly.
     async fn replace_entry(&self, row: &RegistryRow, entry: &RegistryEntry) -> Result<PutOutcome, WriteError> {
         let put = row.replace(self.system().await.map_err(unread)?, entry);
-        let is_strict = matches!(entry, RegistryEntry::Bucket(bucket) if bucket.settings.strict);
+
         match self.put(RequestId(random_u128()), put.clone()).await {
             Err(WriteError {
                 fault: WriteFault::NeedsUpgrade,
                 ..
-            }) if !is_strict => self.put(RequestId(random_u128()), Put { condition: None, ..put }).await,
+            }) if entry.is_of_level_1() => self.put(RequestId(random_u128()), Put { condition: None, ..put }).await,
             written => written,
         }
     }

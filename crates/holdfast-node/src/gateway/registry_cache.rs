@@ -82,7 +82,7 @@ impl RegistryCache {
         let mut kept = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match entry {
             RegistryEntry::Key(key) => kept.learn_key(key, as_of),
-            RegistryEntry::Bucket(_) => kept.learn_bucket(entry, Instant::now()),
+            RegistryEntry::Bucket(_) => kept.learn_bucket(entry, as_of),
         }
     }
 
@@ -109,17 +109,19 @@ impl Kept {
     }
 
     /// Forgets all buckets at once, so that none is kept beyond its time.
-    fn learn_bucket(&mut self, entry: &RegistryEntry, now: Instant) {
-        if now >= self.buckets_since + BUCKETS_EXPIRE_AFTER || self.buckets.buckets().count() >= BUCKETS_MAX {
-            (self.buckets, self.buckets_since) = (Arc::default(), now);
+    fn learn_bucket(&mut self, entry: &RegistryEntry, as_of: Instant) {
+        if as_of >= self.buckets_since + BUCKETS_EXPIRE_AFTER || self.buckets.buckets().count() >= BUCKETS_MAX {
+            (self.buckets, self.buckets_since) = (Arc::default(), as_of);
         }
+        // A slow read must not keep a policy alive beyond the wait of the change that replaced it.
+        self.buckets_since = self.buckets_since.min(as_of);
         Arc::make_mut(&mut self.buckets).apply(entry.clone());
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::bucket::{Bucket, BucketState, Conflict};
+    use holdfast_core::bucket::{Bucket, BucketAccess, BucketState, Conflict};
     use holdfast_core::registry::system_settings;
 
     use super::*;
@@ -131,6 +133,7 @@ mod tests {
             name: "name".to_owned(),
             created_ms: 1,
             state,
+            policy: None,
         }
     }
 
@@ -185,6 +188,7 @@ mod tests {
             conflict: Conflict::Newest,
             state: BucketState::Live,
             deletions: 0,
+            access: BucketAccess::default(),
         };
         cache.note_entry(&RegistryEntry::Bucket(bucket), Instant::now());
         let since = cache.read().buckets_since;

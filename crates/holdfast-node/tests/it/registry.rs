@@ -147,6 +147,7 @@ fn key(number: u128) -> AccessKey {
         name: format!("key {number}"),
         created_ms: 1,
         state: KeyState::Enabled,
+        policy: None,
     }
 }
 

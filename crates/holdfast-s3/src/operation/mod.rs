@@ -1,5 +1,6 @@
 //! What a request asks for, as types. Bucket and key stay in the [`crate::request::S3Head`].
 
+pub mod access;
 pub mod documents;
 pub mod listings;
 pub mod objects;
@@ -47,6 +48,7 @@ pub enum S3Operation {
     AbortMultipartUpload(UploadName, Option<u64>),
     ListParts(UploadName, PartsQuery),
     ListMultipartUploads(UploadsQuery),
+    Access(access::AccessOperation),
     /// Reads or removes a setting that Holdfast does not have.
     Unset(Unset),
 }

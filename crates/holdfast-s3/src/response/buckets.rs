@@ -9,6 +9,7 @@ use crate::error::S3Result;
 use crate::headers;
 use crate::operation::listings::BucketsQuery;
 use crate::operation::{MODE_HEADER, Unset};
+use crate::policy::public_access::{PublicAccessBlock, SWITCHES};
 
 /// In this region, buckets have no location constraint, and creating one's bucket again succeeds.
 const CLASSIC_REGION: &str = "us-east-1";
@@ -95,4 +96,22 @@ pub fn unset(account: &Account, bucket: &str, answer: Unset) -> S3Result<S3Respo
             xml.markup("</Grantee><Permission>FULL_CONTROL</Permission></Grant></AccessControlList>");
         })),
     }
+}
+
+pub fn policy(text: &str) -> S3Response {
+    let mut response = S3Response::new(text.to_owned().into());
+    headers::set(response.headers_mut(), "content-type", "application/json");
+    response
+}
+
+pub fn policy_status(is_public: bool) -> S3Response {
+    document("PolicyStatus", |xml| xml.value("IsPublic", is_public))
+}
+
+pub fn public_access_block(block: PublicAccessBlock) -> S3Response {
+    document("PublicAccessBlockConfiguration", |xml| {
+        for (bit, name) in SWITCHES.iter().enumerate() {
+            xml.value(name, block.is_on(bit));
+        }
+    })
 }

@@ -20,7 +20,7 @@ pub type S3Response = Response<Bytes>;
 /// Every XML document begins with this.
 pub const XML_DECLARATION: &str = xml::DECLARATION;
 
-/// A cluster is one account in one region. All access keys share its buckets.
+/// A cluster is one account in one region.
 #[derive(Clone, Debug)]
 pub struct Account {
     /// The canonical user id.

@@ -9,7 +9,7 @@
 
 #[cfg(test)]
 mod page;
-mod rows;
+pub(crate) mod rows;
 
 use http::Method;
 

@@ -7,6 +7,7 @@ use crate::body::BodyKind;
 use crate::error::ErrorCode;
 use crate::error::S3Result;
 use crate::operation::Unset::{Deleted, Empty, Missing, OwnerOnly};
+use crate::operation::access::{self, AccessOperation};
 use crate::operation::{S3Operation, Unset, documents, listings, objects};
 use crate::request::S3Head;
 
@@ -67,7 +68,7 @@ pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objec
 
 /// Of the rows for one method and target, the one without selectors comes last.
 #[rustfmt::skip]
-pub(super) const ROWS: &[OperationRow] = &[
+pub(crate) const ROWS: &[OperationRow] = &[
     row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
         .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type"])
         .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm"])
@@ -111,6 +112,19 @@ pub(super) const ROWS: &[OperationRow] = &[
     // The fields of a form are held to the row of PutObject.
     row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
 
+    document("PutBucketPolicy", ("PUT", Bucket, "policy"), access::put_policy)
+        .keeps(&[CHECKSUMS, ALGORITHM, "Policy"])
+        .ignores(&["x-amz-confirm-remove-self-bucket-access=false"])
+        .refuses("x-amz-confirm-remove-self-bucket-access"),
+    row("GetBucketPolicy", ("GET", Bucket, "policy"), |_| access::of(AccessOperation::GetPolicy)),
+    row("GetBucketPolicyStatus", ("GET", Bucket, "policyStatus"), |_| access::of(AccessOperation::GetPolicyStatus)),
+    row("DeleteBucketPolicy", ("DELETE", Bucket, "policy"), |_| access::of(AccessOperation::SetPolicy(None))),
+    document("PutPublicAccessBlock", ("PUT", Bucket, "publicAccessBlock"), access::put_block)
+        .keeps(&[CHECKSUMS, ALGORITHM, "BlockPublicAcls IgnorePublicAcls BlockPublicPolicy RestrictPublicBuckets"]),
+    row("GetPublicAccessBlock", ("GET", Bucket, "publicAccessBlock"), |_| access::of(AccessOperation::GetBlock)),
+    row("DeletePublicAccessBlock", ("DELETE", Bucket, "publicAccessBlock"),
+        |_| access::of(AccessOperation::SetBlock(None))),
+
     get("GetBucketAcl", "acl", OwnerOnly),
     get("GetBucketVersioning", "versioning", Empty("VersioningConfiguration", "")),
     get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
@@ -120,8 +134,6 @@ pub(super) const ROWS: &[OperationRow] = &[
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
     get("GetBucketOwnershipControls", "ownershipControls",
         Empty("OwnershipControls", "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>")),
-    get("GetBucketPolicy", "policy", Missing(ErrorCode::NoSuchBucketPolicy, "policy")),
-    get("GetBucketPolicyStatus", "policyStatus", Missing(ErrorCode::NoSuchBucketPolicy, "policy")),
     get("GetBucketLifecycleConfiguration", "lifecycle", Missing(ErrorCode::NoSuchLifecycleConfiguration, "lifecycle")),
     get("GetBucketTagging", "tagging", Missing(ErrorCode::NoSuchTagSet, "tags")),
     get("GetBucketCors", "cors", Missing(ErrorCode::NoSuchCORSConfiguration, "CORS configuration")),
@@ -132,16 +144,12 @@ pub(super) const ROWS: &[OperationRow] = &[
         Missing(ErrorCode::ReplicationConfigurationNotFoundError, "replication configuration")),
     get("GetObjectLockConfiguration", "object-lock",
         Missing(ErrorCode::ObjectLockConfigurationNotFoundError, "Object Lock configuration")),
-    get("GetPublicAccessBlock", "publicAccessBlock",
-        Missing(ErrorCode::NoSuchPublicAccessBlockConfiguration, "public access block")),
-    delete("DeleteBucketPolicy", "policy"),
     delete("DeleteBucketLifecycle", "lifecycle"),
     delete("DeleteBucketTagging", "tagging"),
     delete("DeleteBucketCors", "cors"),
     delete("DeleteBucketWebsite", "website"),
     delete("DeleteBucketEncryption", "encryption"),
     delete("DeleteBucketReplication", "replication"),
-    delete("DeletePublicAccessBlock", "publicAccessBlock"),
     list("ListBucketAnalyticsConfigurations", "analytics", "ListBucketAnalyticsConfigurationResult"),
     list("ListBucketIntelligentTieringConfigurations", "intelligent-tiering",
         "ListBucketIntelligentTieringConfigurationsOutput"),

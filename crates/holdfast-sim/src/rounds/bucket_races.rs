@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::ids::BucketId;
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::registry_change::{BucketDeletion, RegistryRow};
@@ -60,6 +60,7 @@ fn bucket(name: &str, settings: BucketSettings, deletions: u32) -> Bucket {
         conflict: Conflict::Newest,
         state: BucketState::Live,
         deletions,
+        access: BucketAccess::default(),
     }
 }
 

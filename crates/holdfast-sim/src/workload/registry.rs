@@ -1,7 +1,7 @@
 //! Changes of buckets and access keys, which are rows of the system bucket (rule B3).
 
 use bytes::Bytes;
-use holdfast_core::bucket::{AccessKey, Bucket, BucketState, Conflict, KeyState};
+use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketState, Conflict, KeyState};
 use holdfast_core::content::StoredBody;
 use holdfast_core::registry::{RegistryEntry, bucket_row_key};
 use holdfast_core::request::Answer;
@@ -73,6 +73,7 @@ impl RegistryChange {
             conflict: Conflict::Newest,
             state: BucketState::Live,
             deletions: 0,
+            access: BucketAccess::default(),
         });
         let key = cx.key(&system, &bucket_row_key(&bucket.name));
         let (expected, body) = entry_object(&entry);
@@ -88,6 +89,7 @@ pub(super) fn access_key(cx: &mut TaskContext<'_>, row_key: &str) -> (WrittenObj
         name: "a key".to_owned(),
         created_ms: EPOCH_MS + cx.world.now_us / 1_000,
         state: *cx.rng.pick(&[KeyState::Enabled, KeyState::Disabled, KeyState::Deleted]),
+        policy: None,
     }))
 }
 

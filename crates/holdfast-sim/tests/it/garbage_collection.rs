@@ -5,7 +5,7 @@
 //! planted, to show that it would do harm.
 
 use bytes::Bytes;
-use holdfast_core::bucket::{Bucket, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketState, Conflict};
 use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::ids::{ObjectKey, PartId, SYSTEM_BUCKET};
 use holdfast_core::place::Place;
@@ -32,6 +32,7 @@ fn with_bucket(count: u64, planted: Option<Planted>) -> SmallCluster {
         conflict: Conflict::Newest,
         state: BucketState::Live,
         deletions: 0,
+        access: BucketAccess::default(),
     });
     let made = cluster.ask_as(100, 0, put_entry(cluster.layout.members().len(), &bucket));
     assert!(matches!(made, Answer::Put(_)), "{made:?}");

@@ -1,7 +1,7 @@
 //! Rounds in races that need more coincidences than seeds bring about. Each story runs twice: the
 //! promise must hold, and it must break with the planted fault of its rule.
 
-use holdfast_core::bucket::{Bucket, BucketSettings, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::condition::{Unmet, WriteCondition};
 use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::garbage::{GcReply, GcRequest};
@@ -39,6 +39,7 @@ fn cluster(fault: Option<Planted>) -> (SmallCluster, [usize; 3]) {
         conflict: Conflict::Newest,
         state: BucketState::Live,
         deletions: 0,
+        access: BucketAccess::default(),
     };
     let put = RegistryRow::default().replace(system_settings(3), &RegistryEntry::Bucket(bucket));
     assert!(wins(&cluster.ask(0, Request::Put(Put { condition: None, ..put }))));

@@ -1,0 +1,47 @@
+//! Reads and changes the policy and the public access block of a bucket.
+
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::error::{ErrorCode, S3Result};
+use holdfast_s3::operation::Unset;
+use holdfast_s3::operation::access::AccessOperation;
+use holdfast_s3::policy::public_access::PublicAccessBlock;
+use holdfast_s3::response::{S3Response, buckets, empty};
+use http::StatusCode;
+
+use super::S3App;
+use crate::operations::OperationError;
+
+impl S3App {
+    pub(super) async fn bucket_access(&self, bucket: &Bucket, operation: AccessOperation) -> S3Result<S3Response> {
+        let missing = |code, what| buckets::unset(&self.account, &bucket.name, Unset::Missing(code, what));
+        match (operation, &bucket.access.policy) {
+            (AccessOperation::GetPolicy | AccessOperation::GetPolicyStatus, None) => {
+                missing(ErrorCode::NoSuchBucketPolicy, "policy")
+            }
+            (AccessOperation::GetPolicy, Some(text)) => Ok(buckets::policy(text)),
+            (AccessOperation::GetPolicyStatus, Some(_)) => {
+                Ok(buckets::policy_status(self.backend.has_public_policy(bucket)))
+            }
+            (AccessOperation::SetPolicy(text), _) => {
+                self.backend.set_bucket_policy(bucket, text.as_deref()).await?;
+                Ok(empty(StatusCode::NO_CONTENT))
+            }
+            (AccessOperation::GetBlock, _) => match bucket.access.public_access_block {
+                Some(bits) => Ok(buckets::public_access_block(PublicAccessBlock(bits))),
+                None => missing(ErrorCode::NoSuchPublicAccessBlockConfiguration, "public access block"),
+            },
+            (AccessOperation::SetBlock(block), _) => {
+                let change = self
+                    .backend
+                    .client
+                    .change_bucket_access(bucket, |access| access.public_access_block = block.map(|block| block.0));
+                change.await.map_err(OperationError::Write)?;
+                Ok(empty(if block.is_some() {
+                    StatusCode::OK
+                } else {
+                    StatusCode::NO_CONTENT
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The names of actions, from AWS's "Required permissions for Amazon S3 API operations".
+
+/// Also those of features that Holdfast lacks, so that a policy written for AWS can be used as it is.
+const ACTIONS: &str = "AbortMultipartUpload BypassGovernanceRetention CreateBucket DeleteBucket DeleteBucketPolicy \
+    DeleteBucketWebsite DeleteObject DeleteObjectTagging DeleteObjectVersion DeleteObjectVersionTagging \
+    GetAccelerateConfiguration GetAccountPublicAccessBlock GetAnalyticsConfiguration GetBucketAcl GetBucketCORS \
+    GetBucketLocation GetBucketLogging GetBucketNotification GetBucketObjectLockConfiguration \
+    GetBucketOwnershipControls GetBucketPolicy GetBucketPolicyStatus GetBucketPublicAccessBlock \
+    GetBucketRequestPayment GetBucketTagging GetBucketVersioning GetBucketWebsite GetEncryptionConfiguration \
+    GetIntelligentTieringConfiguration GetInventoryConfiguration GetLifecycleConfiguration GetMetricsConfiguration \
+    GetObject GetObjectAcl GetObjectAttributes GetObjectLegalHold GetObjectRetention GetObjectTagging \
+    GetObjectTorrent GetObjectVersion GetObjectVersionAcl GetObjectVersionAttributes GetObjectVersionForReplication \
+    GetObjectVersionTagging GetObjectVersionTorrent GetReplicationConfiguration ListAccessPoints ListAllMyBuckets \
+    ListBucket ListBucketMultipartUploads ListBucketVersions ListMultipartUploadParts PutAccelerateConfiguration \
+    PutAnalyticsConfiguration PutBucketAcl PutBucketCORS PutBucketLogging PutBucketNotification \
+    PutBucketObjectLockConfiguration PutBucketOwnershipControls PutBucketPolicy PutBucketPublicAccessBlock \
+    PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutBucketWebsite PutEncryptionConfiguration \
+    PutIntelligentTieringConfiguration PutInventoryConfiguration PutLifecycleConfiguration PutMetricsConfiguration \
+    PutObject PutObjectAcl PutObjectLegalHold PutObjectRetention PutObjectTagging PutObjectVersionAcl \
+    PutObjectVersionTagging PutReplicationConfiguration ReplicateDelete ReplicateObject ReplicateTags RestoreObject";
+
+pub(crate) fn all() -> impl Iterator<Item = &'static str> {
+    ACTIONS.split_ascii_whitespace()
+}
+
+/// The action that an operation of the table needs. A copy also needs `GetObject` of its source.
+pub fn action_of(operation: &'static str) -> &'static str {
+    match operation {
+        "HeadObject" | "GetObjectAttributes" => "GetObject",
+        "CopyObject"
+        | "PostObject"
+        | "CreateMultipartUpload"
+        | "UploadPart"
+        | "UploadPartCopy"
+        | "CompleteMultipartUpload" => "PutObject",
+        "DeleteObjects" => "DeleteObject",
+        // Without versions the two listings show the same, so a `Deny` of one must cover the other.
+        "HeadBucket" | "ListObjects" | "ListObjectsV2" | "ListObjectVersions" => "ListBucket",
+        "ListBuckets" => "ListAllMyBuckets",
+        "ListMultipartUploads" => "ListBucketMultipartUploads",
+        "ListParts" => "ListMultipartUploadParts",
+        "GetBucketAccelerateConfiguration" => "GetAccelerateConfiguration",
+        "GetBucketCors" => "GetBucketCORS",
+        "GetBucketEncryption" => "GetEncryptionConfiguration",
+        "GetBucketLifecycleConfiguration" => "GetLifecycleConfiguration",
+        "GetBucketNotificationConfiguration" => "GetBucketNotification",
+        "GetBucketReplication" => "GetReplicationConfiguration",
+        "GetObjectLockConfiguration" => "GetBucketObjectLockConfiguration",
+        "GetPublicAccessBlock" => "GetBucketPublicAccessBlock",
+        "PutPublicAccessBlock" | "DeletePublicAccessBlock" => "PutBucketPublicAccessBlock",
+        "DeleteBucketCors" => "PutBucketCORS",
+        "DeleteBucketEncryption" => "PutEncryptionConfiguration",
+        "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
+        "DeleteBucketReplication" => "PutReplicationConfiguration",
+        "DeleteBucketTagging" => "PutBucketTagging",
+        "ListBucketAnalyticsConfigurations" => "GetAnalyticsConfiguration",
+        "ListBucketIntelligentTieringConfigurations" => "GetIntelligentTieringConfiguration",
+        "ListBucketInventoryConfigurations" => "GetInventoryConfiguration",
+        "ListBucketMetricsConfigurations" => "GetMetricsConfiguration",
+        same => same,
+    }
+}
+
+/// Whether the resource of an action is an object, and not a bucket.
+pub(super) fn is_on_object(action: &str) -> bool {
+    action.contains("Object") && !action.contains("Bucket")
+        || matches!(
+            action,
+            "AbortMultipartUpload"
+                | "BypassGovernanceRetention"
+                | "ListMultipartUploadParts"
+                | "ReplicateDelete"
+                | "ReplicateTags"
+        )
+}

@@ -1,0 +1,207 @@
+//! The conditions of a statement: an operator, a key, and the values of which one must fit.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use crate::policy::PolicyRequest;
+use crate::policy::pattern::{Pattern, Syntax};
+use crate::time::{iso_date, parse_iso_date};
+
+/// What a condition can ask of a request. Every front end knows all of them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ConditionKey {
+    CurrentTime,
+    EpochTime,
+    SecureTransport,
+    SourceIp,
+    Referer,
+    UserAgent,
+    UserId,
+    Prefix,
+    Delimiter,
+    MaxKeys,
+}
+
+const KEYS: [(&str, ConditionKey); 10] = [
+    ("aws:CurrentTime", ConditionKey::CurrentTime),
+    ("aws:EpochTime", ConditionKey::EpochTime),
+    ("aws:SecureTransport", ConditionKey::SecureTransport),
+    ("aws:SourceIp", ConditionKey::SourceIp),
+    ("aws:Referer", ConditionKey::Referer),
+    ("aws:UserAgent", ConditionKey::UserAgent),
+    ("aws:userid", ConditionKey::UserId),
+    ("s3:prefix", ConditionKey::Prefix),
+    ("s3:delimiter", ConditionKey::Delimiter),
+    ("s3:max-keys", ConditionKey::MaxKeys),
+];
+
+impl ConditionKey {
+    pub(super) fn parse(name: &str) -> Result<Self, String> {
+        let known = KEYS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        known.map(|(_, key)| *key).ok_or_else(|| {
+            format!(
+                "the key {name} is not implemented; there are {}",
+                KEYS.map(|(name, _)| name).join(", ")
+            )
+        })
+    }
+
+    pub(super) fn value<'a>(self, request: &PolicyRequest<'a>) -> Option<Cow<'a, str>> {
+        Some(match self {
+            Self::CurrentTime => iso_date(request.now_s * 1_000).into(),
+            Self::EpochTime => request.now_s.to_string().into(),
+            Self::SecureTransport => if request.is_tls { "true" } else { "false" }.into(),
+            Self::SourceIp => request.source?.to_canonical().to_string().into(),
+            Self::Referer => request.referer?.into(),
+            Self::UserAgent => request.user_agent?.into(),
+            Self::UserId => request.principal?.into(),
+            Self::Prefix => request.listing?.prefix.into(),
+            Self::Delimiter => Some(request.listing?.delimiter)
+                .filter(|delimiter| !delimiter.is_empty())?
+                .into(),
+            Self::MaxKeys => request.listing?.keys_max.to_string().into(),
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Condition {
+    key: ConditionKey,
+    tests: Vec<Test>,
+    is_negated: bool,
+    /// The result for a request without the key.
+    if_missing: bool,
+}
+
+#[derive(Debug)]
+enum Test {
+    Like(Pattern),
+    /// In lower case.
+    AnyCase(String),
+    /// A number, or a date as Unix seconds.
+    Compared(fn(Ordering) -> bool, u64),
+    Within(IpNet),
+    /// `Null`: whether a key that is there passes.
+    Present(bool),
+}
+
+impl Condition {
+    pub(super) fn parse(operator: &str, key: &str, values: &[String], has_variables: bool) -> Result<Self, String> {
+        let (set, name) = operator.split_once(':').unwrap_or(("", operator));
+        let base = name
+            .strip_suffix("IfExists")
+            .filter(|base| *base != "Null")
+            .unwrap_or(name);
+        let positive = match base {
+            "StringNotEquals"
+            | "StringNotEqualsIgnoreCase"
+            | "StringNotLike"
+            | "NumericNotEquals"
+            | "DateNotEquals"
+            | "NotIpAddress" => base.replace("Not", ""),
+            _ => base.to_owned(),
+        };
+        let tests = values
+            .iter()
+            .map(|value| Test::parse(&positive, value, has_variables))
+            .collect::<Result<Vec<_>, _>>()?;
+        let is_negated = positive != base;
+        // Every key has one value at most, so the operators for sets differ only where it has none.
+        let if_missing = match set {
+            "" => is_negated || tests.iter().any(|test| matches!(test, Test::Present(false))),
+            "ForAllValues" => true,
+            "ForAnyValue" => false,
+            _ => return Err(format!("there is no operator {operator}")),
+        };
+        Ok(Self {
+            key: ConditionKey::parse(key)?,
+            tests,
+            is_negated,
+            if_missing: if_missing || base != name,
+        })
+    }
+
+    pub(super) fn holds(&self, request: &PolicyRequest<'_>) -> bool {
+        self.key.value(request).map_or(self.if_missing, |value| {
+            self.tests.iter().any(|test| test.passes(&value, request)) != self.is_negated
+        })
+    }
+
+    /// Whether only fixed keys or networks pass, as in AWS's "The meaning of public".
+    pub(super) fn excludes_strangers(&self) -> bool {
+        let is_narrow = |test: &Test| match (self.key, test) {
+            (ConditionKey::SourceIp, Test::Within(network)) => network.prefix_len() >= network.max_prefix_len() / 4,
+            (ConditionKey::UserId, Test::Like(pattern)) => pattern.is_fixed(),
+            _ => false,
+        };
+        !self.is_negated && !self.if_missing && self.tests.iter().all(is_narrow)
+    }
+}
+
+impl Test {
+    fn parse(operator: &str, value: &str, has_variables: bool) -> Result<Self, String> {
+        let invalid = |kind: &str| format!("{operator} needs {kind}, not {value:?}");
+        let truth = || {
+            value
+                .to_ascii_lowercase()
+                .parse::<bool>()
+                .map_err(|_| invalid("true or false"))
+        };
+        let order = match operator {
+            "StringEquals" | "StringLike" => {
+                return Pattern::parse(
+                    value,
+                    Syntax {
+                        has_wildcards: operator == "StringLike",
+                        has_variables,
+                    },
+                )
+                .map(Self::Like);
+            }
+            "StringEqualsIgnoreCase" if value.contains("${") => return Err(invalid("a text without variables")),
+            "StringEqualsIgnoreCase" => return Ok(Self::AnyCase(value.to_lowercase())),
+            "Bool" => return Ok(Self::AnyCase(truth()?.to_string())),
+            "Null" => return Ok(Self::Present(!truth()?)),
+            "IpAddress" => {
+                let network = value.parse().or_else(|_| value.parse::<IpAddr>().map(IpNet::from));
+                return network
+                    .map(Self::Within)
+                    .map_err(|_| invalid("an address such as 192.0.2.0/24"));
+            }
+            _ => operator
+                .strip_prefix("Numeric")
+                .or_else(|| operator.strip_prefix("Date")),
+        };
+        let fits = match order {
+            Some("Equals") => Ordering::is_eq,
+            Some("LessThan") => Ordering::is_lt,
+            Some("LessThanEquals") => Ordering::is_le,
+            Some("GreaterThan") => Ordering::is_gt,
+            Some("GreaterThanEquals") => Ordering::is_ge,
+            _ => return Err(format!("the operator {operator} is not implemented")),
+        };
+        let bound =
+            number_or_date(value).ok_or_else(|| invalid("a whole number, or a date such as 2030-01-31T00:00:00Z"))?;
+        Ok(Self::Compared(fits, bound))
+    }
+
+    fn passes(&self, value: &str, request: &PolicyRequest<'_>) -> bool {
+        match self {
+            Self::Like(pattern) => pattern.matches(value, request),
+            Self::AnyCase(lower) => value.to_lowercase() == *lower,
+            Self::Compared(fits, bound) => number_or_date(value).is_some_and(|number| fits(number.cmp(bound))),
+            Self::Within(network) => value.parse::<IpAddr>().is_ok_and(|address| network.contains(&address)),
+            Self::Present(passes) => *passes,
+        }
+    }
+}
+
+fn number_or_date(text: &str) -> Option<u64> {
+    text.parse()
+        .ok()
+        .or_else(|| parse_iso_date(text))
+        .or_else(|| parse_iso_date(&format!("{text}T00:00:00Z")))
+}

@@ -1,0 +1,167 @@
+//! Policies of buckets and access keys, in the grammar of AWS's "IAM JSON policy reference".
+//!
+//! **Invariant**: a policy that is accepted is understood whole. An element, operator, condition key
+//! or action that is unknown is an error, because a `Deny` that is passed over protects nothing.
+
+mod actions;
+mod condition;
+mod parse;
+mod pattern;
+pub mod public_access;
+pub mod ready_made;
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
+
+use crate::policy::condition::Condition;
+use crate::policy::pattern::Pattern;
+
+pub use actions::action_of;
+
+/// What a policy hangs on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PolicyHolder<'a> {
+    AccessKey,
+    Bucket(&'a str),
+}
+
+/// One request as policies see it.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct PolicyRequest<'a> {
+    /// The id of the access key. `None`: the request is not signed.
+    pub principal: Option<&'a str>,
+    /// Without `s3:`, such as `GetObject`.
+    pub action: &'a str,
+    /// `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
+    pub resource: &'a str,
+    pub listing: Option<ListingScope<'a>>,
+    pub source: Option<IpAddr>,
+    pub is_tls: bool,
+    pub now_s: u64,
+    pub referer: Option<&'a str>,
+    pub user_agent: Option<&'a str>,
+}
+
+/// What a listing asks for. A listing without a prefix has the empty one, so that no client gets
+/// round a condition by leaving it out.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct ListingScope<'a> {
+    pub prefix: &'a str,
+    pub delimiter: &'a str,
+    pub keys_max: u64,
+}
+
+/// What a policy says of a request. Of several, the greatest counts: deny before allow.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Permission {
+    /// No statement applies.
+    Unstated,
+    Allowed,
+    Denied,
+}
+
+/// A parsed policy.
+#[derive(Debug)]
+pub struct AccessPolicy {
+    statements: Vec<Statement>,
+}
+
+#[derive(Debug)]
+struct Statement {
+    effect: Permission,
+    principals: Element<Principal>,
+    /// Every known action that the statement's patterns match.
+    actions: Element<&'static str>,
+    resources: Element<Pattern>,
+    conditions: Vec<Condition>,
+}
+
+/// An element such as `Action`, or with `is_negated` its opposite `NotAction`.
+#[derive(Debug)]
+struct Element<T> {
+    listed: Vec<T>,
+    is_negated: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Principal {
+    Everybody,
+    /// A cluster is one account. As in AWS, to allow the account leaves it to the keys' own policies.
+    Account,
+    Key(String),
+}
+
+impl<T> Element<T> {
+    fn has(&self, fits: impl FnMut(&T) -> bool) -> bool {
+        self.listed.iter().any(fits) != self.is_negated
+    }
+}
+
+impl Statement {
+    fn is_about(&self, principal: Option<&str>) -> bool {
+        self.principals.has(|listed| match listed {
+            Principal::Everybody => true,
+            Principal::Account => {
+                principal.is_some() && self.effect == Permission::Denied && !self.principals.is_negated
+            }
+            Principal::Key(id) => principal == Some(id),
+        })
+    }
+
+    fn applies(&self, request: &PolicyRequest<'_>) -> bool {
+        self.actions.has(|action| *action == request.action)
+            && self.is_about(request.principal)
+            && self.resources.has(|pattern| pattern.matches(request.resource, request))
+            && self.conditions.iter().all(|condition| condition.holds(request))
+    }
+}
+
+impl AccessPolicy {
+    pub fn permission(&self, request: &PolicyRequest<'_>) -> Permission {
+        let applying = self.statements.iter().filter(|statement| statement.applies(request));
+        applying
+            .map(|statement| statement.effect)
+            .max()
+            .unwrap_or(Permission::Unstated)
+    }
+
+    /// Whether the policy allows something to strangers, from almost any address.
+    pub fn is_public(&self) -> bool {
+        self.allowing(None)
+            .any(|statement| !statement.conditions.iter().any(Condition::excludes_strangers))
+    }
+
+    /// Whether the policy may allow something in the bucket that is the request's resource.
+    pub fn opens_bucket(&self, request: &PolicyRequest<'_>) -> bool {
+        self.allowing(request.principal).any(|statement| {
+            !statement.resources.is_negated
+                && statement
+                    .resources
+                    .has(|pattern| pattern.matches_bucket(request.resource, request))
+        })
+    }
+
+    /// The ids of the access keys that the policy names.
+    pub fn named_keys(&self) -> Vec<String> {
+        let principals = self
+            .statements
+            .iter()
+            .flat_map(|statement| &statement.principals.listed);
+        principals
+            .filter_map(|principal| {
+                if let Principal::Key(id) = principal {
+                    Some(id.clone())
+                } else {
+                    None
+                }
+            })
+            .collect()
+    }
+
+    fn allowing(&self, principal: Option<&str>) -> impl Iterator<Item = &Statement> {
+        self.statements
+            .iter()
+            .filter(move |statement| statement.effect == Permission::Allowed && statement.is_about(principal))
+    }
+}

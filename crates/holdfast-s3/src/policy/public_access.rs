@@ -1,0 +1,29 @@
+//! The public access block of a bucket: four switches that guard against a public policy.
+
+/// The elements of the document, from the lowest bit on. Holdfast takes no public ACL in any case.
+pub(crate) const SWITCHES: [&str; 4] = [
+    "BlockPublicAcls",
+    "IgnorePublicAcls",
+    "BlockPublicPolicy",
+    "RestrictPublicBuckets",
+];
+
+/// One bit for each switch, as it is stored.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct PublicAccessBlock(pub u8);
+
+impl PublicAccessBlock {
+    pub(crate) const fn is_on(self, switch: usize) -> bool {
+        self.0 >> switch & 1 == 1
+    }
+
+    /// Whether a public policy may not be set.
+    pub const fn blocks_public_policy(self) -> bool {
+        self.is_on(2)
+    }
+
+    /// Whether a public policy that is set allows nothing. What it denies stays denied.
+    pub const fn restricts_public_buckets(self) -> bool {
+        self.is_on(3)
+    }
+}

@@ -1,0 +1,124 @@
+//! Writes the policies for the usual cases, so that people need not write JSON.
+
+use serde_json::{Value, json};
+
+use crate::error::{S3Error, S3Result};
+use crate::names::{check_bucket_name, check_key};
+use crate::time::iso_date;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyRight {
+    /// Get and list objects.
+    Read,
+    /// Put and delete objects.
+    Write,
+    /// Everything, also creating and deleting the buckets and changing their policies.
+    Admin,
+}
+
+/// What an access key may do.
+#[derive(Clone, Debug)]
+pub struct KeyScope {
+    pub rights: Vec<KeyRight>,
+    /// Empty: all buckets.
+    pub buckets: Vec<String>,
+    pub prefix: String,
+    /// From this Unix second on, the key may do nothing.
+    pub until_s: Option<u64>,
+}
+
+impl KeyScope {
+    /// The policy, as JSON.
+    pub fn policy(&self) -> S3Result<String> {
+        let has = |right| self.rights.contains(&right);
+        if self.rights.is_empty() {
+            return Err(S3Error::invalid_argument(
+                "rights",
+                "",
+                "must name read, write or admin",
+            ));
+        }
+        if has(KeyRight::Admin) && !self.prefix.is_empty() {
+            return Err(S3Error::invalid_argument(
+                "prefix",
+                &self.prefix,
+                "cannot limit admin, which may change the bucket's policy",
+            ));
+        }
+        let mut buckets = self
+            .buckets
+            .iter()
+            .map(|name| bucket_arn(name))
+            .collect::<S3Result<Vec<_>>>()?;
+        if buckets.is_empty() {
+            buckets.push("arn:aws:s3:::*".into());
+        }
+        let keys = with_prefix(&self.prefix)?;
+        if self.buckets.is_empty() && !self.prefix.is_empty() {
+            // The star for the bucket would match slashes, too, and so the prefix in any folder.
+            return Err(S3Error::invalid_argument(
+                "prefix",
+                &self.prefix,
+                "needs the name of a bucket",
+            ));
+        }
+        let objects: Vec<String> = buckets.iter().map(|bucket| format!("{bucket}/{keys}")).collect();
+        let allow = |actions: &[&str], resources: &[String]| json!({"Effect": "Allow", "Action": actions, "Resource": resources});
+
+        let mut statements = vec![allow(&["s3:GetBucketLocation"], &buckets)];
+        if has(KeyRight::Read) {
+            let mut list = allow(&["s3:ListBucket", "s3:ListBucketMultipartUploads"], &buckets);
+            if !self.prefix.is_empty() {
+                // HeadBucket has no prefix, and many tools begin with it.
+                list["Condition"] = json!({"StringLikeIfExists": {"s3:prefix": keys}});
+            }
+            statements.extend([allow(&["s3:GetObject*"], &objects), list]);
+        }
+        if has(KeyRight::Write) {
+            statements.push(allow(
+                &[
+                    "s3:PutObject",
+                    "s3:DeleteObject",
+                    "s3:AbortMultipartUpload",
+                    "s3:ListMultipartUploadParts",
+                ],
+                &objects,
+            ));
+        }
+        if has(KeyRight::Admin) {
+            statements = vec![allow(&["s3:*"], &[buckets, objects].concat())];
+        }
+        // A `Deny`, so that it also ends what the policies of buckets allow to the key.
+        statements.extend(self.until_s.map(|until_s| {
+            let has_ended =
+                json!({"DateGreaterThanEquals": {"aws:CurrentTime": iso_date(until_s.saturating_mul(1_000))}});
+            json!({"Effect": "Deny", "Action": "*", "Resource": "*", "Condition": has_ended})
+        }));
+        Ok(document(&statements))
+    }
+}
+
+/// The bucket policy that lets everybody read the objects with a prefix, and list nothing.
+pub fn public_read(bucket: &str, prefix: &str) -> S3Result<String> {
+    let objects = format!("{}/{}", bucket_arn(bucket)?, with_prefix(prefix)?);
+    Ok(document(&[
+        json!({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": objects}),
+    ]))
+}
+
+fn document(statements: &[Value]) -> String {
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+}
+
+fn bucket_arn(name: &str) -> S3Result<String> {
+    check_bucket_name(name)?;
+    Ok(format!("arn:aws:s3:::{name}"))
+}
+
+/// The pattern of all keys with a prefix, whose own characters stay text.
+fn with_prefix(prefix: &str) -> S3Result<String> {
+    if !prefix.is_empty() {
+        check_key(prefix)?;
+    }
+    Ok(prefix.replace('$', "${$}").replace('*', "${*}").replace('?', "${?}") + "*")
+}
