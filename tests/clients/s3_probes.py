@@ -15,6 +15,7 @@ MODEL = botocore.session.get_session().get_service_model("s3")
 BODY, PART = b"a new body", b"a part"
 PAST = "Sun, 06 Nov 1994 08:49:37 GMT"
 CONTENT_HEADERS = ["cache-control", *(f"content-{word}" for word in ("disposition", "encoding", "language", "type"))]
+POLICY = '{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "*"}}'
 
 # What an operation needs to succeed, beside the inputs that the model requires.
 BASE_INPUTS: dict[str, Inputs] = {
@@ -23,6 +24,8 @@ BASE_INPUTS: dict[str, Inputs] = {
         "/CompleteMultipartUpload/Part/PartNumber": "1",
         "/CompleteMultipartUpload/Part/ETag": etag(PART),
     },
+    "PutBucketPolicy": {"/Policy": POLICY},
+    "PutPublicAccessBlock": {"/PublicAccessBlockConfiguration/BlockPublicAcls": "false"},
     "ListDirectoryBuckets": {"?max-directory-buckets": "1"},
 }
 # Values for the inputs whose type does not say what is valid. `Scene` fills in the braces.
@@ -85,7 +88,7 @@ PROBES: dict[str, list[Probe]] = {
     "x-amz-checksum-algorithm": [Probe(name, f"{checksum_header(name)}: ") for name in DIGESTS],
     "UploadPart x-amz-checksum-algorithm": [Probe(name, f"<Checksum{name}>") for name in DIGESTS],
     "x-amz-sdk-checksum-algorithm": [
-        Probe(name, r"\A200", {checksum_header(name): f"{{{name}}}"}, "SHA1" if name == "MD5" else "MD5")
+        Probe(name, r"\A20[04]", {checksum_header(name): f"{{{name}}}"}, "SHA1" if name == "MD5" else "MD5")
         for name in DIGESTS
     ],
     "CreateMultipartUpload x-amz-checksum-type": [
@@ -126,6 +129,7 @@ PROBES: dict[str, list[Probe]] = {
         Probe(region, r"\A400.*LocationConstraint", instead_of="us-east-1")
         for region in MODEL.shape_for("BucketLocationConstraint").enum
     ],
+    "/Policy": [Probe(POLICY.replace("Get", "Put"), r"\A204.*s3:PutObject")],
     "/Delete/Object/VersionId": [Probe("other", "<Error>.*<Contents><Key>key<", instead_of="null")],
     "/Delete/Object/Key": [Probe("absent", "<Contents><Key>key<")],
     "/Delete/Object/ETag": [Probe('"other"', KEY_STAYS, instead_of=etag(b"the old body"))],
@@ -139,7 +143,12 @@ for _name in [*CONTENT_HEADERS, "expires", "x-amz-meta-probe", "x-amz-website-re
     _value = PAST if _name == "expires" else "/probe"
     PROBES[_name] = PROBES[f"?response-{_name}"] = [Probe(_value, f"\n{_name}: {_value}\n")]
     PROBES[f"CopyObject {_name}"] = [Probe(_value, f"\n{_name}: {_value}\n", REPLACE)]
-for _name in ("CreateBucket", "DeleteObjects"):
+for _name in MODEL.shape_for("PublicAccessBlockConfiguration").members:
+    PROBES[f"/PublicAccessBlockConfiguration/{_name}"] = [
+        Probe("true", f"<{_name}>true"),
+        Probe("false", f"<{_name}>false", instead_of="true"),
+    ]
+for _name in ("CreateBucket", "DeleteObjects", "PutBucketPolicy", "PutPublicAccessBlock"):
     PROBES[f"{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
 for _name in DIGESTS:
     _wrong = Probe(checksum(_name, b"other"), "BadDigest")

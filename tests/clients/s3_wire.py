@@ -64,7 +64,8 @@ def header_lines(value: str | list[str]) -> list[str]:
 class Signer:
     """The SigV4 signatures of one request. Each signature of a chunk covers the one before."""
 
-    def __init__(self, secret: str = SECRET_KEY, age_s: int = 0) -> None:
+    def __init__(self, secret: str = SECRET_KEY, age_s: int = 0, key_id: str = ACCESS_KEY) -> None:
+        self.key_id = key_id
         self.date = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() - age_s))
         self.scope = f"{self.date[:8]}/{REGION}/s3/aws4_request"
         self.key = f"AWS4{secret}".encode()
@@ -88,7 +89,7 @@ class Signer:
         names, payload = ";".join(headers), str(headers["x-amz-content-sha256"])
         self.canonical_request = "\n".join([method, path, "&".join(map("=".join, pairs)), *lines, "", names, payload])
         self.sign("\n".join(["AWS4-HMAC-SHA256", self.date, self.scope, sha256(self.canonical_request.encode())]))
-        proof = f"Credential={ACCESS_KEY}/{self.scope}, SignedHeaders={names}, Signature={self.signature}"
+        proof = f"Credential={self.key_id}/{self.scope}, SignedHeaders={names}, Signature={self.signature}"
         return {**headers, "authorization": f"AWS4-HMAC-SHA256 {proof}"}
 
 

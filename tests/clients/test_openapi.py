@@ -45,6 +45,12 @@ include-operation-id = ["begin_or_complete_upload", "put_part", "plan_write", "c
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400", "412"]
 
+# Nor that a string holds a policy, which fields exclude each other, and that an end lies in the future.
+[[operations]]
+include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy"]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400"]
+
 # Conditions may fail, and ranges lie beyond the end: that is what they are for.
 [[operations]]
 include-operation-id = ["read_object", "look_at_object"]

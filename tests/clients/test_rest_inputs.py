@@ -5,6 +5,7 @@ import hashlib
 import json
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from typing import Any
 
@@ -15,6 +16,7 @@ import nodes
 from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, md5
 from orphans import make_orphans
 from probes import Probes, assert_waits_for_three, fresh
+from s3_probes import POLICY
 
 Json = dict[str, Any]
 HTTP = requests.Session()
@@ -79,6 +81,10 @@ def needs(op: str) -> Json:
         return {"grant": "Grant " + ok("plan_write", needs("plan_write"))["parts"][0]["grant"], "x-amz-checksum-crc64nvme": CRC}
     if op == "read_part":
         return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
+    if op == "replace_key_policy":
+        return {".rights": ["read"]}
+    if op == "replace_bucket_policy":
+        return {".policy": POLICY}
     if "orphan" in op and "id" in inputs_of(op):
         return {"id": ORPHANED}
     if "upload" not in inputs_of(op):
@@ -128,10 +134,63 @@ def _(op: str, name: str) -> None:
     assert ok(op, {name: "named"})["name"] == "named"
 
 
-@probe("disable_key enable_key delete_key", "id")
-def _(op: str, name: str) -> None:
+def change_key(op: str, given: Json) -> Json:
     key = ok("create_key", {".name": op})["access_key_id"]
-    assert key in ok(op, id=key).values() and call(op, id="none").status_code == 404
+    changed = ok(op, given, id=key)
+    assert key in changed.values()
+    return changed
+
+
+def change_bucket(given: Json) -> Json:
+    bucket = ok("create_bucket", bucket=fresh())["name"]
+    ok("replace_bucket_policy", given, bucket=bucket)
+    return ok("bucket_policy", bucket=bucket)
+
+
+KEY_CHANGES = "disable_key enable_key delete_key replace_key_policy remove_key_policy"
+SCOPE = {".rights": ["write"], ".buckets": ["scoped"], ".prefix": "folder/", ".until": "2099-01-02T03:04:05Z"}
+KEY_POLICY = POLICY.replace('"Principal": "*", ', "")
+# For each field: a request with it, what the policy then shows, and a value that is refused.
+RIGHTS: dict[str, tuple[Json, str, object]] = {
+    ".policy": ({".policy": KEY_POLICY}, KEY_POLICY, POLICY),
+    ".rights": (SCOPE, "s3:PutObject", []),
+    ".buckets": (SCOPE, ":::scoped/", []),
+    ".prefix": (SCOPE, "/folder/*", "x" * 2000),
+    ".until": (SCOPE, "2099-01-02T03:04:05", "tomorrow"),
+}
+PUBLIC = {".public_prefix": "folder/", ".confirm_public": True}
+# Each of these changes takes 2 s, so they run side by side, before their probes.
+with ThreadPoolExecutor(16) as pool:
+    CHANGED = {op: pool.submit(change_key, op, needs(op)) for op in KEY_CHANGES.split()}
+    CHANGED |= {name: pool.submit(change_key, "replace_key_policy", given) for name, (given, _, _) in RIGHTS.items()}
+    CHANGED |= {"private": pool.submit(change_bucket, {".policy": POLICY}), "public": pool.submit(change_bucket, PUBLIC)}
+
+
+@probe(KEY_CHANGES, "id")
+def _(op: str, name: str) -> None:
+    assert CHANGED[op].result()["name"] == op and call(op, needs(op), id="none").status_code == 404
+
+
+@probe("create_key replace_key_policy", " ".join(RIGHTS))
+def _(op: str, name: str) -> None:
+    given, shown, wrong = RIGHTS[name]
+    key = ok(op, given) if op == "create_key" else CHANGED[name].result()
+    assert shown in key["policy"]
+    assert call(op, given | {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
+
+
+@probe("replace_bucket_policy", ".policy")
+def _(op: str, name: str) -> None:
+    assert CHANGED["private"].result() == {"status": "success", "policy": POLICY, "public": False}
+    assert call(op, {name: KEY_POLICY}).status_code == 400
+
+
+@probe("replace_bucket_policy", ".public_prefix .confirm_public")
+def _(op: str, name: str) -> None:
+    stored = CHANGED["public"].result()
+    assert stored["public"] and "/folder/*" in stored["policy"]
+    assert call(op, PUBLIC | {".confirm_public": False}).json()["error"] == "would_be_public"
+    assert "policy" not in ok("bucket_policy")
 
 
 @probe("begin_maintenance end_maintenance", "member")

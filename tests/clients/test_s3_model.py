@@ -7,121 +7,26 @@ changes nothing, also one that S3 defines for other operations only.
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from itertools import zip_longest
-from pathlib import Path
-from urllib.parse import parse_qsl, quote, urlencode
-from xml.etree import ElementTree
+from urllib.parse import quote, urlencode
 
 import harness
-from botocore.model import OperationModel, Shape
 from harness import MIB, S3_ENDPOINTS, check
-from s3_probes import BASE_INPUTS, BODY, MODEL, PART, PAST, PROBES, VALID_VALUES, Inputs
+from probes import fresh
+from s3_operations import ALL_INPUTS, EVERY_OPERATION, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
+from s3_probes import BODY, MODEL, PART, PROBES, Inputs, Probe
 from s3_wire import DIGESTS, Client, Response, checksum
 
-KEPT, WITHOUT_EFFECT, REFUSED = "kept", "without effect", "refused"
-EVERY_OPERATION = "every operation"
 REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
+# These operations take 2 s. Each request gets a bucket of its own, so that all can run side by side.
+SLOW = ("PutBucketPolicy", "PutPublicAccessBlock")
 # What differs between two runs of one request, and the mere echo of a marker.
 VOLATILE = re.compile(
     r"\n(date|content-length|last-modified|x-amz-request-id|holdfast-[\w-]+): [^\n]*"
     r"|<(LastModified|Initiated|CreationDate|RequestId|UploadId|NextUploadIdMarker|VersionIdMarker)>[^<]*"
 )
-
-
-def read_table() -> dict[str, dict[str, str]]:
-    """For each operation that has a row, the verdicts by item: `name`, `name*` or `name=value`."""
-    page = (Path(__file__).resolve().parents[2] / "docs/s3.md").read_text()
-    rows = page.split("<!-- table begins -->")[1].split("<!-- table ends -->")[0].strip().splitlines()
-    table: dict[str, dict[str, str]] = {}
-    for row in rows[2:]:
-        names, *cells = (re.findall("`(.*?)`", cell) for cell in row.split("|")[1:-1])
-        columns = zip(cells, (KEPT, WITHOUT_EFFECT, REFUSED), strict=True)
-        table |= dict.fromkeys(names or [EVERY_OPERATION], {item: said for cell, said in columns for item in cell})
-    return table
-
-
-def wire_name(name: str) -> str:
-    return name.lstrip("?").rpartition("/")[2]
-
-
-def leaves(name: str, shape: Shape) -> Iterator[tuple[str, list[str]]]:
-    """The inputs in a member of the model, each with the values to try."""
-    if shape.type_name == "structure":
-        for child, member in shape.members.items():
-            yield from leaves(f"{name}/{member.serialization.get('name', child)}", member)
-    elif shape.type_name == "list":
-        is_wrapped = name.startswith("/") and not shape.serialization.get("flattened")
-        yield from leaves(f"{name}/{shape.member.serialization.get('name')}" if is_wrapped else name, shape.member)
-    elif shape.type_name == "map":
-        yield f"{name}probe", ["1"]
-    elif shape.type_name != "blob":
-        by_type = {"boolean": ["true", "false"], "timestamp": [PAST]}.get(shape.type_name)
-        yield name, getattr(shape, "enum", None) or by_type or [VALID_VALUES.get(name, "1")]
-
-
-@dataclass(eq=False)
-class Operation:
-    name: str
-    method: str
-    path: str
-    # The inputs by which a server tells this operation from others, with valid values.
-    required: dict[str, str]
-    inputs: dict[str, list[str]]
-
-    @staticmethod
-    def of(model: OperationModel) -> "Operation":
-        path, _, query = model.http["requestUri"].partition("?")
-        required = {f"?{name}": value for name, value in parse_qsl(query, keep_blank_values=True)}
-        inputs: dict[str, list[str]] = {}
-        for member, shape in model.input_shape.members.items():
-            place, name = shape.serialization.get("location"), shape.serialization.get("name", member)
-            if place != "uri":
-                name = {None: f"/{name}", "querystring": f"?{name}"}.get(place, name.lower())
-                inputs |= leaves(name, shape)
-                if place and member in model.input_shape.required_members:
-                    required[name] = VALID_VALUES.get(name, "1")
-        return Operation(model.name, model.http["method"], path, {**required, **BASE_INPUTS.get(model.name, {})}, inputs)
-
-    def verdict(self, name: str, value: str) -> str | None:
-        """What the table says of an input. An XML element is refused if its parent is."""
-        parent, name = name.rpartition("/")[0], wire_name(name)
-        if parent and self.verdict(parent, "") == REFUSED:
-            return REFUSED
-        for row in (TABLE[self.name], TABLE[EVERY_OPERATION]):
-            prefixes = [item for item in row if item.endswith("*") and name.startswith(item[:-1])]
-            for item in (f"{name}={value}", name, *sorted(prefixes, key=len, reverse=True)):
-                if item in row:
-                    return row[item]
-            if any(item.startswith(f"{name}=") for item in row):
-                return REFUSED
-        return None
-
-    def listed_values(self, name: str) -> list[str]:
-        start = wire_name(name) + "="
-        return [item.removeprefix(start) for item in TABLE[self.name] | TABLE[EVERY_OPERATION] if item.startswith(start)]
-
-    def foreign_inputs(self) -> dict[str, list[str]]:
-        """The inputs of other operations, but for those that turn this one into another."""
-        others = [other for other in OPERATIONS if (other.method, other.path) == (self.method, self.path)]
-        routes = [{name for name in other.required if name[0] == "?" or name == "x-amz-copy-source"} for other in others]
-        own = routes[others.index(self)]
-        names = ALL_INPUTS.keys() - self.inputs.keys() - own
-        # HTTP lets a server ignore its own headers, so these count only where the table has them.
-        names = {name for name in names if name.startswith(("?", "x-amz-")) or self.verdict(name, "")}
-        return {name: ALL_INPUTS[name] for name in sorted(names) if own | {name} not in routes}
-
-
-def document(inputs: Inputs) -> bytes:
-    top = ElementTree.Element("top")
-    for path in (name for name in inputs if name.startswith("/")):
-        element = top
-        for tag in path.split("/")[1:]:
-            child = element.find(tag)
-            element = ElementTree.SubElement(element, tag) if child is None else child
-        element.text = inputs[path]
-    return b"".join(map(ElementTree.tostring, top))
 
 
 def transcript(response: Response) -> str:
@@ -166,11 +71,13 @@ class Scene:
         self.values["initiated"] = self.s3.ask("GET", "uploads&prefix=key", key="").texts("Initiated")[0]
 
     def state(self) -> str:
-        targets = ["/", "/model", "/model?uploads", "/model/key?uploadId=" + self.values["upload"]]
+        targets = ["/", "/model", "/model?uploads", "/model?policy", "/model?publicAccessBlock"]
+        targets += ["/model/key?uploadId=" + self.values["upload"]]
         responses = [self.s3.send_signed("GET", target) for target in targets]
         return "".join(map(transcript, [*responses, self.s3.ask("GET", "", {"x-amz-checksum-mode": "ENABLED"})]))
 
-    def send(self, operation: Operation, inputs: Inputs, key: str = "key") -> Response:
+    def send(self, operation: Operation, inputs: Inputs, key: str = "key", s3: Client | None = None) -> Response:
+        s3 = s3 or self.s3
         inputs = {**operation.required, **inputs}
         has_data = operation.name in ("PutObject", "UploadPart") and inputs.get("content-length") != "0"
         body = BODY if has_data else document(inputs)
@@ -183,12 +90,21 @@ class Scene:
 
         query = urlencode({name[1:]: fill(value) for name, value in inputs.items() if name[0] == "?"}, quote_via=quote)
         headers = {name: fill(value) for name, value in inputs.items() if name[0] not in "?/"}
-        bucket = {"CreateBucket": "model-new", "DeleteBucket": "model-empty"}.get(operation.name, "model")
+        bucket = {"CreateBucket": "model-new", "DeleteBucket": "model-empty"}.get(operation.name, s3.bucket)
         path = operation.path.replace("{Bucket}", bucket).replace("{Key+}", key)
-        return self.s3.send_signed(operation.method, path + (query and f"?{query}"), headers, body)
+        return s3.send_signed(operation.method, path + (query and f"?{query}"), headers, body)
+
+    def observe_apart(self, operation: Operation, inputs: Inputs) -> str:
+        s3 = Client(S3_ENDPOINTS[0], fresh())
+        s3.ask("PUT", key="").expect("200")
+        responses = [self.send(operation, inputs, s3=s3), *(s3.ask("GET", query, key="") for query in ("policy", "publicAccessBlock"))]
+        s3.ask("DELETE", key="").expect("204")
+        return "".join(map(transcript, responses)).replace(s3.bucket, "model")
 
     def observe(self, operation: Operation, inputs: Inputs, key: str = "key", algorithm: str = "") -> str:
         """The answer to a request and, for a write, the state that it leaves. Then undoes the write."""
+        if operation.name in SLOW:
+            return self.observe_apart(operation, inputs)
         if algorithm:
             self.restore_upload(algorithm)
         response = self.send(operation, inputs, key)
@@ -218,13 +134,44 @@ def observe_once(operation: Operation, key: str, algorithm: str, *inputs: tuple[
     return scene.observe(operation, dict(inputs), key, algorithm)
 
 
+def probes_of(operation: Operation, name: str) -> list[Probe]:
+    return PROBES.get(f"{operation.name} {name}") or PROBES.get(name, [])
+
+
+def requests_of(name: str, probe: Probe) -> list[Inputs]:
+    """The request that shows the effect, and the one that does not."""
+    return [{**probe.given, **({} if value is None else {name: value})} for value in (probe.value, probe.instead_of)]
+
+
+def inputs_by_verdict(operation: Operation, *wanted: str | None) -> dict[str, list[str]]:
+    found = {
+        name: [value for value in dict.fromkeys(values + operation.listed_values(name)) if operation.verdict(name, value) in wanted]
+        for name, values in (operation.inputs | operation.foreign_inputs()).items()
+    }
+    return {name: values for name, values in found.items() if values}
+
+
+def idle_requests(operation: Operation) -> list[Inputs]:
+    """To save time, one request has one value of each input without effect."""
+    idle = [[(name, value) for value in values] for name, values in inputs_by_verdict(operation, WITHOUT_EFFECT).items()]
+    return [dict(filter(None, pairs)) for pairs in zip_longest(*idle)]
+
+
+def observe_slow_ahead() -> None:
+    with ThreadPoolExecutor(100) as pool:
+        for operation in (operation for operation in OPERATIONS if operation.name in SLOW):
+            probes = [(name, probe) for name in inputs_by_verdict(operation, KEPT) for probe in probes_of(operation, name)]
+            requests = [{}, *idle_requests(operation), *(inputs for pair in probes for inputs in requests_of(*pair))]
+            for inputs in {tuple(inputs.items()) for inputs in requests}:
+                pool.submit(observe_once, operation, "key", "", *inputs)
+
+
 def faults_of_kept(operation: Operation, name: str, values: list[str]) -> Iterator[str]:
-    probes = PROBES.get(f"{operation.name} {name}") or PROBES.get(name, [])
+    probes = probes_of(operation, name)
     if not probes or (len(values) > 1 and not set(values) <= {probe.value for probe in probes}):
         yield f"{name} is kept, and lacks a probe for one of {values}"
     for probe in probes:
-        for value, should_show in ((probe.value, True), (probe.instead_of, False)):
-            inputs = {**probe.given, **({} if value is None else {name: value})}
+        for inputs, should_show in zip(requests_of(name, probe), (True, False)):
             seen = observe_once(operation, probe.key, probe.upload_algorithm, *inputs.items())
             if bool(re.search(probe.shows, seen, re.DOTALL)) != should_show:
                 yield f"{name} is kept, but {inputs} {'lacks' if should_show else 'shows'} {probe.shows}: {seen!r:.400}"
@@ -240,22 +187,16 @@ def is_refusal(operation: Operation, name: str, response: Response) -> bool:
 
 
 def faults(operation: Operation) -> Iterator[str]:
-    plain = scene.observe(operation, {})
+    plain = observe_once(operation, "key", "")
     # A feature that was never configured is an error of its own.
     if not re.match(r"(?s)20|400.*Object Lock|404(?!.*<Code>NoSuch(Key|Bucket|Upload)<)", plain):
         yield f"the plain request fails: {plain!r:.400}"
-    refused: list[tuple[str, str]] = []
-    idle: list[list[tuple[str, str]]] = []
-    for name, values in (operation.inputs | operation.foreign_inputs()).items():
-        verdicts = {value: operation.verdict(name, value) for value in values + operation.listed_values(name)}
-        if kept := [value for value in verdicts if verdicts[value] == KEPT]:
-            yield from faults_of_kept(operation, name, kept)
-        idle.append([(name, value) for value in verdicts if verdicts[value] == WITHOUT_EFFECT])
-        refused += [(name, value) for value in verdicts if verdicts[value] in (REFUSED, None)]
-    # To save time, one request has one value of each input without effect.
-    for inputs in (dict(filter(None, pairs)) for pairs in zip_longest(*idle)):
-        if (seen := scene.observe(operation, inputs)) != plain:
+    for name, values in inputs_by_verdict(operation, KEPT).items():
+        yield from faults_of_kept(operation, name, values)
+    for inputs in idle_requests(operation):
+        if (seen := observe_once(operation, "key", "", *inputs.items())) != plain:
             yield f"one of {inputs} has an effect: {set(seen.splitlines()) - set(plain.splitlines())!r:.400}"
+    refused = [(name, value) for name, values in inputs_by_verdict(operation, REFUSED, None).items() for value in values]
     for name, value in refused:
         if not is_refusal(operation, name, response := scene.send(operation, {name: value})):
             yield f"{name}={value} is not refused: {response.outcome}"
@@ -265,16 +206,6 @@ def faults(operation: Operation) -> Iterator[str]:
         scene.restore_upload()
 
 
-TABLE = read_table()
-MODELS = [MODEL.operation_model(name) for name in MODEL.operation_names]
-# A deprecated operation is the same request as its successor.
-OPERATIONS = [Operation.of(model) for model in MODELS if not model.deprecated]
-ALL_INPUTS = {
-    name: values[:1]
-    for operation in OPERATIONS
-    for name, values in ({name: [value] for name, value in operation.required.items()} | operation.inputs).items()
-    if not name.startswith("/")
-} | {"if-range": [PAST], "content-range": ["bytes 0-9/99"]}
 scene = Scene()
 
 with check("the table names only operations of S3"):
@@ -291,6 +222,7 @@ with check(f"{len(absent)} operations without a row answer 501 and change nothin
 
 present = [operation for operation in OPERATIONS if operation.name in TABLE]
 with check(f"{len(present)} operations treat their own inputs, and all {len(ALL_INPUTS)} of S3, as the table says"):
+    observe_slow_ahead()
     found = [f"\n       {operation.name}: {fault}" for operation in present for fault in faults(operation)]
     assert present and not found, "".join(found)
 

@@ -22,7 +22,7 @@ import nodes
 from gateway import Gateway
 from harness import KIB, check, random_bytes
 from rest import Rest
-from s3_wire import Client, etag
+from s3_wire import Client, Signer, etag
 
 GATEWAY = Gateway(0)
 URLS = [*harness.S3_ENDPOINTS, GATEWAY.s3]
@@ -30,6 +30,8 @@ APIS = [*map(Rest, harness.REST_ENDPOINTS), GATEWAY.api]
 NODES = len(harness.S3_ENDPOINTS)
 BUCKET = "upgraded"
 OLD_BODIES = {"small": b"old", "large": random_bytes(100 * KIB)}
+READER = b'{"name": "reader", "rights": ["read"]}'
+PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
 # An old node learns of a change some time after the answer.
 LEARNS_S_MAX = 10
 
@@ -108,6 +110,22 @@ def conditions_work(index: int) -> None:
     Client(URLS[index], f"strict-{index}").put(b"strict")
 
 
+def policies_are_refused(upgraded: int) -> None:
+    for api in APIS[:upgraded]:
+        for request in (("POST", "/v1/keys", READER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC)):
+            status, _, body = api.ask(*request)
+            assert status == 503 and b"needs_upgrade" in body, (status, body)
+
+
+def policies_hold(upgraded: int) -> None:
+    """An old gateway cannot read a key with a policy, and must not take it for one without."""
+    key = APIS[0].json("POST", "/v1/keys", READER)
+    signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
+    for index, url in enumerate(URLS):
+        get, put = (Client(url, BUCKET).send_signed(method, f"/{BUCKET}/old/0/small", signer=signer).status for method in ("GET", "PUT"))
+        assert (get, put) == (200, 403) if index < upgraded else put >= 400, (url, get, put)
+
+
 def upgrade(index: int) -> None:
     if index == NODES:
         GATEWAY.kill()
@@ -127,9 +145,12 @@ def check_stage(upgraded: int) -> None:
         with check(f"{stage}: {what} are made and deleted through every endpoint"), ThreadPoolExecutor() as makers:
             list(makers.map(change, range(len(URLS))))
     if upgraded < NODES:
-        with check(f"{stage}: conditions and strict buckets are refused with the reason"):
+        with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
             conditions_are_refused(upgraded)
+            policies_are_refused(upgraded)
         return
+    with check(f"{stage}: a key that may only read writes through no endpoint"):
+        policies_hold(upgraded)
     with check(f"{stage}: conditions work on old objects, and strict buckets can be made"):
         for index in range(NODES) if upgraded == NODES else [NODES]:
             conditions_work(index)
