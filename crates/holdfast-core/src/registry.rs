@@ -1,5 +1,5 @@
-//! The registry of buckets and access keys (rules B1, B3): rows of the system bucket, which every
-//! node keeps in memory.
+//! The registry of buckets, access keys and settings (rules B1, B3): rows of the system bucket,
+//! which every node keeps in memory.
 //!
 //! `registry_change.rs` changes them.
 
@@ -17,6 +17,27 @@ pub struct Registry {
     buckets: BTreeMap<String, Arc<Bucket>>,
     names: BTreeMap<BucketId, String>,
     keys: BTreeMap<String, AccessKey>,
+    settings: BTreeMap<String, StoredSetting>,
+}
+
+/// The longest value of a setting. With its name, it fits an inline body.
+pub const SETTING_BYTES_MAX: usize = 30 * 1024;
+
+/// A named text that only the layers above the core understand, such as the CORS rules of a bucket.
+#[derive(Clone, PartialEq, Eq)]
+pub struct StoredSetting {
+    pub name: String,
+    /// `None`: never set, or removed.
+    pub value: Option<Arc<str>>,
+}
+
+/// Some values are secrets.
+impl core::fmt::Debug for StoredSetting {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("StoredSetting")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +46,8 @@ pub enum RegistryEntry {
     Bucket(Bucket),
     /// Stored under `k/<id>`.
     Key(AccessKey),
+    /// Stored under `s/<name>`.
+    Setting(StoredSetting),
 }
 
 impl RegistryEntry {
@@ -39,6 +62,7 @@ impl RegistryEntry {
                     && bucket.access == BucketAccess::default()
             }
             Self::Key(key) => key.policy.is_none(),
+            Self::Setting(_) => false,
         }
     }
 
@@ -47,6 +71,7 @@ impl RegistryEntry {
         match self {
             Self::Bucket(bucket) => bucket_row_key(&bucket.name),
             Self::Key(key) => access_key_row_key(&key.id),
+            Self::Setting(setting) => setting_row_key(&setting.name),
         }
     }
 }
@@ -59,6 +84,25 @@ pub fn bucket_row_key(name: &str) -> String {
 #[must_use]
 pub fn access_key_row_key(id: &str) -> String {
     format!("k/{id}")
+}
+
+#[must_use]
+pub fn setting_row_key(name: &str) -> String {
+    format!("s/{name}")
+}
+
+/// The name of a setting of one bucket. A later bucket of the same name has another id, and so
+/// inherits nothing.
+#[must_use]
+pub fn bucket_setting_name(bucket: BucketId, kind: &str) -> String {
+    format!("bucket/{:016x}/{kind}", bucket.0)
+}
+
+/// What a row that was never written stands for: a setting without a value, or nothing.
+#[must_use]
+pub fn unwritten_entry(row_key: &str) -> Option<RegistryEntry> {
+    let name = row_key.strip_prefix("s/")?.into();
+    Some(RegistryEntry::Setting(StoredSetting { name, value: None }))
 }
 
 /// Settings of the system bucket, the same on every node (rule B3): every member is a home, and a
@@ -158,6 +202,27 @@ impl Registry {
         self.keys.values().filter(|key| key.state != KeyState::Deleted)
     }
 
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<&Arc<str>> {
+        self.settings.get(name)?.value.as_ref()
+    }
+
+    /// The entry of a row, unless it is a deleted bucket or key.
+    #[must_use]
+    pub fn entry(&self, row_key: &str) -> Option<RegistryEntry> {
+        match row_key.split_once('/')? {
+            ("b", name) => Some(RegistryEntry::Bucket(Bucket::clone(self.bucket(name)?))),
+            ("k", id) => self.access_key(id).cloned().map(RegistryEntry::Key),
+            ("s", name) => self
+                .settings
+                .get(name)
+                .cloned()
+                .map(RegistryEntry::Setting)
+                .or_else(|| unwritten_entry(row_key)),
+            _ => None,
+        }
+    }
+
     /// Removes an access key whose row can no longer be read: the key may have been disabled since.
     /// Returns whether it was known. Buckets stay, since their contents could not be found without
     /// them.
@@ -181,6 +246,9 @@ impl Registry {
             }
             RegistryEntry::Key(key) => {
                 self.keys.insert(key.id.clone(), key);
+            }
+            RegistryEntry::Setting(setting) => {
+                self.settings.insert(setting.name.clone(), setting);
             }
         }
     }

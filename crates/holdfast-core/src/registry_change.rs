@@ -91,7 +91,7 @@ impl RegistryRow {
                 body: StoredBody::Inline(body.into()),
             },
             w: None,
-            wait_all: continued.is_some(),
+            wait_all: continued.is_some() || matches!(entry, RegistryEntry::Setting(_)),
             condition: Some(Box::new(
                 self.etag
                     .clone()

@@ -5,8 +5,6 @@
 //!
 //! **Invariant**: a front end gets a bucket only by saying who wants to do what with it. A refusal is
 //! the same whether or not the bucket exists.
-//!
-//! **Weak**: a node that was away goes by the old policy of a bucket until it has caught up.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -189,9 +187,8 @@ fn block_of(access: &BucketAccess) -> PublicAccessBlock {
 impl Backend {
     /// The bucket of this name, if the client may do this in it.
     pub async fn bucket(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> BackendResult<Arc<Bucket>> {
-        // Strangers shall not make a node ask a majority for every name that they invent.
-        let bucket = if caller.principal.is_empty() && self.server.node().is_some() {
-            self.client.registry().bucket(name).cloned()
+        let bucket = if caller.principal.is_empty() {
+            self.client.bucket_for_stranger(name).await?
         } else {
             self.client.bucket(name).await?
         };

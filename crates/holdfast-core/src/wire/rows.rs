@@ -12,7 +12,7 @@ use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
 use crate::ids::{ActorId, PartId, Tick, UploadId};
-use crate::registry::RegistryEntry;
+use crate::registry::{RegistryEntry, StoredSetting};
 use crate::request::{ObjectCount, UploadInfo, UploadPart, UploadState};
 use crate::wire::content::{read_headers, write_headers};
 use crate::wire::field::Field;
@@ -105,6 +105,11 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
             writer.u8(1);
             write_access_key(&mut writer, key);
         }
+        RegistryEntry::Setting(setting) => {
+            writer.u8(4);
+            writer.str(&setting.name);
+            setting.value.write(&mut writer);
+        }
     }
     writer.bytes(extensions);
     writer.into_vec()
@@ -142,6 +147,10 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
                 ..key
             })
         }
+        4 => RegistryEntry::Setting(StoredSetting {
+            name: reader.str("name of a setting", OBJECT_KEY_BYTES_MAX)?,
+            value: Field::read(&mut reader)?,
+        }),
         tag => {
             return Err(DecodeError::BadTag {
                 what: "kind of registry entry",
@@ -187,7 +196,7 @@ fn read_version(reader: &mut Decoder<'_>, what: &'static str) -> Result<(), Deco
     }
 }
 
-/// A policy. An entry is an inline body, so no policy is longer than one.
+/// A policy or a setting. An entry is an inline body, so neither is longer than one.
 impl Field for Arc<str> {
     const BYTES_MIN: usize = 1;
 

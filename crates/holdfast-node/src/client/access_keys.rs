@@ -2,22 +2,16 @@
 //!
 //! A request names an access key before anything is known about the client, so an unknown id must be
 //! cheap. Ids of a form that no cluster makes are refused without a read. The others wait for their
-//! turn ([`super::key_lookups`]).
-
-use std::time::{Duration, Instant};
+//! turn ([`super::lookups`]).
 
 use holdfast_core::bucket::{AccessKey, KeyState};
 use holdfast_core::registry::{RegistryEntry, access_key_row_key};
 use holdfast_core::request::{ReadFault, WriteError};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::key_leases::{KEY_LEASE, Lease};
-use super::key_lookups::KeyRead;
+use super::leases::LEASE;
 use super::registry::unix_ms;
-use super::{CachedKey, ClusterClient};
-
-/// How long a request waits for a majority to confirm its key. A gateway tries a second node sooner.
-const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
+use super::{CachedEntry, ClusterClient};
 
 /// Whether an access key may have this id. Operators choose some ids, and a signature separates
 /// the id from other fields with slashes.
@@ -35,54 +29,17 @@ impl ClusterClient {
         if id == self.inner.root.id {
             return Ok(Some(self.root_key()));
         }
-        let lookups = &self.inner.key_lookups;
-        let read = || self.clone().read_key(id.to_owned());
-        match self.inner.handler.cached_key(id) {
-            CachedKey::Known(key) => match self.inner.key_leases.of(id, Instant::now()) {
-                Lease::Fresh => Ok(Some(key)),
-                Lease::Ending => {
-                    lookups.refresh(id, self.clone().confirm_key(key.clone()));
-                    Ok(Some(key))
-                }
-                Lease::Ended => lookups.known(id, self.clone().confirm_key(key)).await,
-            },
-            CachedKey::Expired => lookups.known(id, read()).await,
-            CachedKey::Unknown if self.inner.handler.is_worth_reading(id) => lookups.unknown(id, read()).await,
-            CachedKey::Unknown => Ok(None),
-        }
-    }
-
-    /// An access key as a majority knows it. Owns its client, because the request that started the
-    /// read may go away while others wait for it.
-    async fn read_key(self, id: String) -> KeyRead {
-        let (row, _) = self.read_entry(access_key_row_key(&id)).await?;
-        Ok(key_in(row.entry()).filter(|key| key.state != KeyState::Deleted))
-    }
-
-    /// Reads a known key again, and renews its lease if it has not changed.
-    async fn confirm_key(self, known: AccessKey) -> KeyRead {
-        let asked_at = Instant::now();
-        match timeout(CONFIRMATION_WAIT, self.clone().read_key(known.id.clone())).await {
-            Ok(Ok(current)) if current.as_ref() != Some(&known) => {
-                self.inner.key_leases.end_in(known.id, Duration::ZERO);
-                return Ok(current);
+        let (lookups, row_key) = (&self.inner.lookups, access_key_row_key(id));
+        let read = || self.clone().current_entry(row_key.clone());
+        let entry = match self.inner.handler.cached_entry(&row_key) {
+            CachedEntry::Known(known) => self.leased(&row_key, known).await?,
+            CachedEntry::Expired => lookups.known(&row_key, read()).await?,
+            CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) => {
+                lookups.unknown(&row_key, read()).await?
             }
-            Ok(Ok(_)) => self.inner.key_leases.grant(known.id.clone(), asked_at),
-            // No lease: the next request asks again, and may find the connections restored.
-            Ok(Err(_)) => {}
-            // This process was frozen, which says nothing about the others.
-            Err(_) if asked_at.elapsed() > CONFIRMATION_WAIT + KEY_LEASE / 4 => {}
-            // Requests shall not wait for members that hang, also not during the next attempt.
-            Err(_) => self
-                .inner
-                .key_leases
-                .end_in(known.id.clone(), CONFIRMATION_WAIT + KEY_LEASE),
-        }
-        Ok(match self.inner.handler.cached_key(&known.id) {
-            CachedKey::Known(key) => Some(key),
-            CachedKey::Expired => Some(known),
-            CachedKey::Unknown => None,
-        })
+            CachedEntry::Unknown => None,
+        };
+        Ok(key_in(entry.as_ref()))
     }
 
     /// All access keys that are not deleted, the root key first.
@@ -124,7 +81,7 @@ impl ClusterClient {
         let key = key_in(changed.entry.as_ref());
         // Also if another request has made the change: that may have been a moment ago.
         if key.is_some() {
-            sleep(KEY_LEASE).await;
+            sleep(LEASE).await;
         }
         Ok(key)
     }
@@ -153,6 +110,7 @@ fn key_in(entry: Option<&RegistryEntry>) -> Option<AccessKey> {
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Instant;
 
     use async_trait::async_trait;
     use holdfast_core::bucket::key_id;
@@ -181,8 +139,8 @@ mod tests {
             Arc::default()
         }
 
-        fn cached_key(&self, _: &str) -> CachedKey {
-            CachedKey::Known(self.key.clone())
+        fn cached_entry(&self, _: &str) -> CachedEntry {
+            CachedEntry::Known(RegistryEntry::Key(self.key.clone()))
         }
 
         async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
@@ -222,8 +180,8 @@ mod tests {
         for _ in 0..100 {
             client
                 .inner
-                .key_leases
-                .grant(key.id.clone(), Instant::now() - KEY_LEASE / 2);
+                .leases
+                .grant(access_key_row_key(&key.id), Instant::now() - LEASE / 2);
             assert_eq!(client.access_key(&key.id).await, Ok(Some(key.clone())));
             tokio::task::yield_now().await;
         }

@@ -10,10 +10,10 @@ use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_ke
 use holdfast_core::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 
-use super::key_leases::KEY_LEASE;
+use super::leases::{LEASE, Lease};
 use super::registry::{ChangedEntry, unix_ms, unread};
 use super::requests::WRITE_DEADLINE_MS;
-use super::{ClusterClient, ClusterSize};
+use super::{CachedEntry, ClusterClient, ClusterSize};
 use crate::random::random_u128;
 
 /// A deletion that has stood still for this long is continued by the next request for its bucket.
@@ -53,14 +53,43 @@ impl ClusterClient {
     /// The bucket of this name, from memory or from a majority.
     pub async fn bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
         if let Some(bucket) = self
-            .registry()
-            .bucket(name)
+            .known_bucket(name)
+            .await?
             .filter(|bucket| bucket.state == BucketState::Live)
         {
-            return Ok(Some(bucket.clone()));
+            return Ok(Some(bucket));
         }
         // In a box, because the future of every request would otherwise have room for a deletion.
         Box::pin(self.read_bucket(name)).await
+    }
+
+    /// The same for a request without a signature. Strangers can invent any number of names, so
+    /// unknown ones are read a few at a time.
+    pub async fn bucket_for_stranger(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
+        if let Some(bucket) = self.known_bucket(name).await? {
+            return Ok(Some(bucket));
+        }
+        let row_key = bucket_row_key(name);
+        // A member holds all buckets. A change that makes one public waits for every member.
+        if self.inner.handler.cached_entry(&row_key) == CachedEntry::Unknown {
+            return Ok(None);
+        }
+        let read = self.clone().current_entry(row_key.clone());
+        Ok(existing(
+            self.inner.anonymous_lookups.unknown(&row_key, read).await?.as_ref(),
+        ))
+    }
+
+    async fn known_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
+        let row_key = bucket_row_key(name);
+        let known = self.registry().bucket(name).cloned();
+        match known {
+            Some(bucket) if self.inner.leases.of(&row_key) != Lease::Fresh => {
+                let known = RegistryEntry::Bucket(Bucket::clone(&bucket));
+                Ok(existing(self.leased(&row_key, known).await?.as_ref()))
+            }
+            known => Ok(known),
+        }
     }
 
     async fn read_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
@@ -151,7 +180,7 @@ impl ClusterClient {
             fault: WriteFault::BucketDeleted,
         })?;
         if stored.settings.version > 1 {
-            tokio::time::sleep(KEY_LEASE).await;
+            tokio::time::sleep(LEASE).await;
         }
         Ok(stored.access.clone())
     }

@@ -10,16 +10,16 @@ mod body_memory;
 mod body_reader;
 mod buckets;
 mod context_tokens;
-mod key_leases;
-mod key_lookups;
+mod leases;
+mod lookups;
 mod registry;
 mod requests;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use holdfast_core::bucket::AccessKey;
 use holdfast_core::ids::{PartId, RequestId};
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::request::{Answer, ReadFault, Request};
@@ -45,11 +45,11 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// so it knows the access keys as well.
     fn registry(&self) -> Arc<Registry>;
 
-    /// An access key as far as it is known without a request.
-    fn cached_key(&self, id: &str) -> CachedKey {
-        let registry = self.registry();
-        let key = registry.access_key(id);
-        key.map_or(CachedKey::Unknown, |key| CachedKey::Known(key.clone()))
+    /// A row of the registry as far as it is known without a request.
+    fn cached_entry(&self, row_key: &str) -> CachedEntry {
+        self.registry()
+            .entry(row_key)
+            .map_or(CachedEntry::Unknown, CachedEntry::Known)
     }
 
     /// Whether an unknown access key id is worth a read from a majority. A member holds the whole
@@ -80,14 +80,14 @@ pub trait RequestHandler: Send + Sync + 'static {
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault>;
 }
 
-/// What is known of an access key without a request.
+/// What is known of a row of the registry without a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum CachedKey {
+pub enum CachedEntry {
     /// Good enough while it has a lease, and when no majority answers.
-    Known(AccessKey),
-    /// Read too long ago to be used. But the key has existed.
+    Known(RegistryEntry),
+    /// Read too long ago to be used. Or a bucket on a gateway, which keeps none for long.
     Expired,
-    /// Unknown. The key may be new, or the id may be made up.
+    /// Unknown. The row may be new, or its name may be made up.
     Unknown,
 }
 
@@ -130,8 +130,10 @@ struct Inner {
     context_key: [u8; 32],
     /// Memory for bodies in transit.
     bodies: body_memory::BodyMemory,
-    key_lookups: key_lookups::KeyLookups,
-    key_leases: key_leases::KeyLeases,
+    lookups: lookups::RowLookups,
+    /// Apart, so that requests without a signature delay no client that has a key.
+    anonymous_lookups: lookups::RowLookups,
+    leases: leases::RowLeases,
     commit_within_ms: u64,
 }
 
@@ -144,8 +146,9 @@ impl ClusterClient {
             root: config.root,
             context_key: config.context_key,
             bodies: body_memory::BodyMemory::new(config.body_bytes_max),
-            key_lookups: key_lookups::KeyLookups::default(),
-            key_leases: key_leases::KeyLeases::default(),
+            lookups: lookups::RowLookups::default(),
+            anonymous_lookups: lookups::RowLookups::default(),
+            leases: leases::RowLeases::default(),
             commit_within_ms: config.commit_within_ms,
         };
         Self { inner: Arc::new(inner) }

@@ -6,7 +6,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::{NodeId, RequestId};
-use holdfast_core::registry::{RegistryEntry, system_settings};
+use holdfast_core::registry::{RegistryEntry, system_settings, unwritten_entry};
 use holdfast_core::registry_change::{CHANGE_ATTEMPTS_MAX, RegistryRow};
 use holdfast_core::request::{List, PageEntry, Put, PutOutcome, ReadFault, StateChange, WriteError, WriteFault};
 use tracing::warn;
@@ -45,7 +45,7 @@ impl ClusterClient {
             );
             ReadFault::Damaged
         })?;
-        if let Some(entry) = row.entry() {
+        if let Some(entry) = row.entry().or(unwritten_entry(&key).as_ref()) {
             self.inner.handler.note_entry(entry, asked_at);
         }
         Ok((row, got.coordinator))

@@ -27,7 +27,7 @@ pub use admission::{GatewayAdmission, GatewayAdmissionError, GatewayIdentity, re
 pub use token::GatewayToken;
 
 use crate::buffers;
-use crate::client::{CachedKey, ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler};
+use crate::client::{CachedEntry, ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler};
 use crate::peer::{CredentialsError, NodeConnections, NodeReceiver, SendOutcome, TlsCredentials};
 use crate::runtime::random_u64;
 use registry_cache::RegistryCache;
@@ -288,8 +288,8 @@ impl RequestHandler for Inner {
         self.cache.buckets(Instant::now())
     }
 
-    fn cached_key(&self, id: &str) -> CachedKey {
-        self.cache.key(id, Instant::now())
+    fn cached_entry(&self, row_key: &str) -> CachedEntry {
+        self.cache.entry(row_key, Instant::now())
     }
 
     /// A gateway starts without keys, so it also lacks those whose ids an operator chose.

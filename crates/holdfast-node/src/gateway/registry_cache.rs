@@ -1,5 +1,5 @@
-//! Buckets and access keys that a gateway has read. Each is believed for a limited time, and their
-//! number is bounded.
+//! Buckets, access keys and settings that a gateway has read. Each is believed for a limited time,
+//! and their number is bounded.
 //!
 //! A key that is in use is read again long before it expires, and no client waits for that. Of an
 //! expired key only its existence is remembered. That distinguishes its owner from a client with a
@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-use holdfast_core::bucket::{AccessKey, KeyState};
+use holdfast_core::bucket::KeyState;
 use holdfast_core::registry::{Registry, RegistryEntry};
 
-use crate::client::CachedKey;
+use crate::client::CachedEntry;
 
 /// A key expires after this long. That matters only while no majority answers.
 const KEYS_EXPIRE_AFTER: Duration = Duration::from_secs(60);
@@ -23,18 +23,18 @@ const BUCKETS_EXPIRE_AFTER: Duration = Duration::from_secs(2);
 /// Buckets that are remembered. Beyond this number all of them are read again.
 const BUCKETS_MAX: usize = 10_000;
 
-/// A key, and a time at or after which it was current.
+/// A key or a setting, and a time at or after which it was current.
 #[derive(Debug)]
-struct KeptKey {
-    key: AccessKey,
+struct KeptRow {
+    entry: RegistryEntry,
     as_of: Instant,
 }
 
 /// The contents of the cache.
 #[derive(Debug)]
 struct Kept {
-    /// By id.
-    keys: HashMap<String, KeptKey>,
+    /// By row key.
+    rows: HashMap<String, KeptRow>,
     /// The buckets read since `buckets_since`.
     buckets: Arc<Registry>,
     buckets_since: Instant,
@@ -47,7 +47,7 @@ pub(super) struct RegistryCache(RwLock<Kept>);
 impl Default for RegistryCache {
     fn default() -> Self {
         Self(RwLock::new(Kept {
-            keys: HashMap::new(),
+            rows: HashMap::new(),
             buckets: Arc::default(),
             buckets_since: Instant::now(),
         }))
@@ -65,15 +65,22 @@ impl RegistryCache {
         }
     }
 
-    /// What is known of a key. A deleted key counts as unknown.
-    pub(super) fn key(&self, id: &str, now: Instant) -> CachedKey {
-        let kept = self.read();
-        let Some(KeptKey { key, as_of }) = kept.keys.get(id).filter(|kept| kept.key.state != KeyState::Deleted) else {
-            return CachedKey::Unknown;
-        };
-        match now.saturating_duration_since(*as_of) {
-            age if age < KEYS_EXPIRE_AFTER => CachedKey::Known(key.clone()),
-            _ => CachedKey::Expired,
+    /// What is known of a row. A deleted key counts as unknown.
+    pub(super) fn entry(&self, row_key: &str, now: Instant) -> CachedEntry {
+        if row_key.starts_with("b/") {
+            return self
+                .buckets(now)
+                .entry(row_key)
+                .map_or(CachedEntry::Expired, CachedEntry::Known);
+        }
+        match self.read().rows.get(row_key) {
+            Some(KeptRow {
+                entry: RegistryEntry::Key(key),
+                ..
+            }) if key.state == KeyState::Deleted => CachedEntry::Unknown,
+            Some(kept) if now < kept.as_of + KEYS_EXPIRE_AFTER => CachedEntry::Known(kept.entry.clone()),
+            Some(_) => CachedEntry::Expired,
+            None => CachedEntry::Unknown,
         }
     }
 
@@ -81,7 +88,7 @@ impl RegistryCache {
     pub(super) fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
         let mut kept = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match entry {
-            RegistryEntry::Key(key) => kept.learn_key(key, as_of),
+            RegistryEntry::Key(_) | RegistryEntry::Setting(_) => kept.learn_row(entry, as_of),
             RegistryEntry::Bucket(_) => kept.learn_bucket(entry, as_of),
         }
     }
@@ -92,20 +99,21 @@ impl RegistryCache {
 }
 
 impl Kept {
-    fn learn_key(&mut self, key: &AccessKey, as_of: Instant) {
-        let known = self.keys.get(&key.id);
+    fn learn_row(&mut self, entry: &RegistryEntry, as_of: Instant) {
+        let row_key = entry.row_key();
+        let known = self.rows.get(&row_key);
         // A read that began before the key was disabled here may end after it.
         if known.is_some_and(|known| known.as_of > as_of) {
             return;
         }
-        if known.is_none() && self.keys.len() >= KEYS_MAX {
-            let oldest = self.keys.iter().min_by_key(|(_, known)| known.as_of);
+        if known.is_none() && self.rows.len() >= KEYS_MAX {
+            let oldest = self.rows.iter().min_by_key(|(_, known)| known.as_of);
             if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
-                self.keys.remove(&oldest);
+                self.rows.remove(&oldest);
             }
         }
-        let key = key.clone();
-        self.keys.insert(key.id.clone(), KeptKey { key, as_of });
+        let entry = entry.clone();
+        self.rows.insert(row_key, KeptRow { entry, as_of });
     }
 
     /// Forgets all buckets at once, so that none is kept beyond its time.
@@ -121,7 +129,7 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::bucket::{Bucket, BucketAccess, BucketState, Conflict};
+    use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketState, Conflict};
     use holdfast_core::registry::system_settings;
 
     use super::*;
@@ -144,12 +152,18 @@ mod tests {
         let (a, b) = (key("A", KeyState::Enabled), key("B", KeyState::Enabled));
         cache.note_entry(&RegistryEntry::Key(a.clone()), began);
         cache.note_entry(&RegistryEntry::Key(b.clone()), began + KEYS_EXPIRE_AFTER / 2);
-        let at = |id: &str, age: Duration| cache.key(id, began + age);
-        assert_eq!(at("A", Duration::ZERO), CachedKey::Known(a.clone()));
-        assert_eq!(at("A", KEYS_EXPIRE_AFTER / 2), CachedKey::Known(a));
-        assert_eq!(at("A", KEYS_EXPIRE_AFTER), CachedKey::Expired);
-        assert_eq!(at("B", KEYS_EXPIRE_AFTER), CachedKey::Known(b));
-        assert_eq!(at("C", Duration::ZERO), CachedKey::Unknown);
+        let at = |id: &str, age: Duration| cache.entry(&format!("k/{id}"), began + age);
+        assert_eq!(
+            at("A", Duration::ZERO),
+            CachedEntry::Known(RegistryEntry::Key(a.clone()))
+        );
+        assert_eq!(
+            at("A", KEYS_EXPIRE_AFTER / 2),
+            CachedEntry::Known(RegistryEntry::Key(a))
+        );
+        assert_eq!(at("A", KEYS_EXPIRE_AFTER), CachedEntry::Expired);
+        assert_eq!(at("B", KEYS_EXPIRE_AFTER), CachedEntry::Known(RegistryEntry::Key(b)));
+        assert_eq!(at("C", Duration::ZERO), CachedEntry::Unknown);
     }
 
     /// Otherwise a key that was disabled here would keep working for another minute.
@@ -160,9 +174,12 @@ mod tests {
         let disabled = key("A", KeyState::Disabled);
         cache.note_entry(&RegistryEntry::Key(disabled.clone()), written_at);
         cache.note_entry(&RegistryEntry::Key(key("A", KeyState::Enabled)), began);
-        assert_eq!(cache.key("A", written_at), CachedKey::Known(disabled));
+        assert_eq!(
+            cache.entry("k/A", written_at),
+            CachedEntry::Known(RegistryEntry::Key(disabled))
+        );
         cache.note_entry(&RegistryEntry::Key(key("A", KeyState::Deleted)), written_at);
-        assert_eq!(cache.key("A", written_at), CachedKey::Unknown);
+        assert_eq!(cache.entry("k/A", written_at), CachedEntry::Unknown);
     }
 
     #[test]
@@ -172,9 +189,9 @@ mod tests {
             let key = key(&number.to_string(), KeyState::Enabled);
             cache.note_entry(&RegistryEntry::Key(key), began + Duration::from_millis(number));
         }
-        assert_eq!(cache.read().keys.len(), KEYS_MAX);
-        assert_eq!(cache.key("0", began), CachedKey::Unknown);
-        assert!(matches!(cache.key("1", began), CachedKey::Known(_)));
+        assert_eq!(cache.read().rows.len(), KEYS_MAX);
+        assert_eq!(cache.entry("k/0", began), CachedEntry::Unknown);
+        assert!(matches!(cache.entry("k/1", began), CachedEntry::Known(_)));
     }
 
     #[test]

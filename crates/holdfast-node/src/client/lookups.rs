@@ -1,5 +1,5 @@
-//! Reads access keys from a majority when they are unknown here, or too old. A key is read once at
-//! a time, however many requests wait for it.
+//! Reads rows of the registry from a majority when they are unknown here, or too old. A row is read
+//! once at a time, however many requests wait for it.
 //!
 //! A request names its access key before anything is known about the client, and anybody can make
 //! up ids. So unknown ids are read a few at a time, and keys that were valid before never wait for
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
-use holdfast_core::bucket::AccessKey;
+use holdfast_core::registry::RegistryEntry;
 use holdfast_core::request::ReadFault;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -28,19 +28,19 @@ const UNKNOWN_MAX: usize = 256;
 /// How long an id waits for its turn. Reads take milliseconds, so a longer wait would not end.
 const TURN_MAX_WAIT: Duration = Duration::from_secs(2);
 /// How long a missing key is remembered. It spares the cluster a client that keeps using a deleted
-/// key.
-const MISSING_FOR: Duration = Duration::from_secs(5);
+/// key. A change of rights waits longer, so a bucket that was made public is found.
+const MISSING_FOR: Duration = Duration::from_secs(1);
 /// Missing keys that are remembered.
 const MISSING_MAX: usize = 1_024;
 
 /// What a majority says about an id.
-pub(super) type KeyRead = Result<Option<AccessKey>, ReadFault>;
+pub(super) type EntryRead = Result<Option<RegistryEntry>, ReadFault>;
 
-type Reading = BoxFuture<'static, KeyRead>;
+type Reading = BoxFuture<'static, EntryRead>;
 
 /// Reads in progress, and the keys that were missing lately. Clones share it.
 #[derive(Clone)]
-pub(super) struct KeyLookups(Arc<Inner>);
+pub(super) struct RowLookups(Arc<Inner>);
 
 struct Inner {
     /// Places for unknown ids that are read or wait.
@@ -59,7 +59,7 @@ struct LookupState {
     missing: BTreeMap<String, Instant>,
 }
 
-impl Default for KeyLookups {
+impl Default for RowLookups {
     fn default() -> Self {
         Self(Arc::new(Inner {
             places: Semaphore::new(UNKNOWN_MAX),
@@ -69,15 +69,15 @@ impl Default for KeyLookups {
     }
 }
 
-impl KeyLookups {
+impl RowLookups {
     /// Reads a key that was known before.
-    pub(super) async fn known(&self, id: &str, read: impl Future<Output = KeyRead> + Send + 'static) -> KeyRead {
+    pub(super) async fn known(&self, id: &str, read: impl Future<Output = EntryRead> + Send + 'static) -> EntryRead {
         let (reading, _) = self.join_or_start(id, read);
         reading.await
     }
 
     /// Reads a key again that is still used. Nobody waits for it.
-    pub(super) fn refresh(&self, id: &str, read: impl Future<Output = KeyRead> + Send + 'static) {
+    pub(super) fn refresh(&self, id: &str, read: impl Future<Output = EntryRead> + Send + 'static) {
         let (reading, is_new) = self.join_or_start(id, read);
         if is_new {
             tokio::spawn(reading);
@@ -86,7 +86,7 @@ impl KeyLookups {
 
     /// Reads an unknown id when it is its turn. If too many wait, the answer is "overloaded", never
     /// "not found".
-    pub(super) async fn unknown(&self, id: &str, read: impl Future<Output = KeyRead> + Send + 'static) -> KeyRead {
+    pub(super) async fn unknown(&self, id: &str, read: impl Future<Output = EntryRead> + Send + 'static) -> EntryRead {
         if self.is_missing(id) {
             return Ok(None);
         }
@@ -101,7 +101,7 @@ impl KeyLookups {
         reading.await
     }
 
-    async fn in_turn(&self, read: impl Future<Output = KeyRead>) -> KeyRead {
+    async fn in_turn(&self, read: impl Future<Output = EntryRead>) -> EntryRead {
         let Ok(_place) = self.0.places.try_acquire() else {
             return Err(ReadFault::Overloaded);
         };
@@ -113,7 +113,11 @@ impl KeyLookups {
 
     /// The read of this id that is in progress, or else this one; and whether it is this one. It
     /// continues as long as a client waits for it.
-    fn join_or_start(&self, id: &str, read: impl Future<Output = KeyRead> + Send + 'static) -> (Shared<Reading>, bool) {
+    fn join_or_start(
+        &self,
+        id: &str,
+        read: impl Future<Output = EntryRead> + Send + 'static,
+    ) -> (Shared<Reading>, bool) {
         let mut state = self.state();
         if let Some(reading) = state.readings.get(id).and_then(WeakShared::upgrade) {
             return (reading, false);
@@ -158,7 +162,7 @@ mod tests {
     use super::*;
 
     /// Polls lookups once, and checks that they wait.
-    async fn begin(waiting: &mut [BoxFuture<'_, KeyRead>]) {
+    async fn begin(waiting: &mut [BoxFuture<'_, EntryRead>]) {
         for lookup in waiting {
             let waits = timeout(Duration::ZERO, lookup.as_mut()).await;
             assert!(waits.is_err(), "it is let in and waits");
@@ -168,7 +172,7 @@ mod tests {
     /// Many requests signed with the same unknown key cause one read, and none of them is refused.
     #[tokio::test]
     async fn an_id_is_read_once_however_many_wait_for_it() {
-        let lookups = KeyLookups::default();
+        let lookups = RowLookups::default();
         let (end, ended) = watch::channel(());
         let reads = Arc::new(AtomicUsize::new(0));
         let read = || {
@@ -179,7 +183,7 @@ mod tests {
                 Err(ReadFault::Damaged)
             }
         };
-        let mut waiting: Vec<BoxFuture<'_, KeyRead>> =
+        let mut waiting: Vec<BoxFuture<'_, EntryRead>> =
             (0..100).map(|_| lookups.unknown("one", read()).boxed()).collect();
         begin(&mut waiting).await;
         // The first client need not stay.
@@ -196,9 +200,9 @@ mod tests {
     /// Requests with made-up ids must not keep out clients whose keys have to be read again.
     #[tokio::test(start_paused = true)]
     async fn unknown_ids_wait_for_each_other_and_delay_no_known_key() {
-        let lookups = KeyLookups::default();
+        let lookups = RowLookups::default();
         let ids: Vec<String> = (0..UNKNOWN_MAX).map(|number| number.to_string()).collect();
-        let mut waiting: Vec<BoxFuture<'_, KeyRead>> =
+        let mut waiting: Vec<BoxFuture<'_, EntryRead>> =
             ids.iter().map(|id| lookups.unknown(id, pending()).boxed()).collect();
         begin(&mut waiting).await;
         let damaged = || async { Err(ReadFault::Damaged) };
@@ -214,7 +218,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_missing_key_is_remembered_for_a_moment_and_their_number_is_bounded() {
-        let lookups = KeyLookups::default();
+        let lookups = RowLookups::default();
         assert_eq!(lookups.unknown("gone", async { Ok(None) }).await, Ok(None));
         assert_eq!(lookups.unknown("gone", pending()).await, Ok(None));
         for number in 0..2 * MISSING_MAX {
