@@ -66,12 +66,7 @@ impl Authenticator {
 
     /// The client that has proved to have this key.
     pub(crate) fn key_holder(&self, key: AccessKey, source: RequestSource) -> Caller {
-        Caller {
-            manages_keys: self.root_key_id.as_ref() == Some(&key.id),
-            principal: key.id,
-            policy: key.policy,
-            source,
-        }
+        Caller::of_key(&key, self.root_key_id.as_ref() == Some(&key.id), source)
     }
 
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
@@ -147,8 +142,8 @@ impl Caller {
         Self {
             principal: ADMIN.to_owned(),
             manages_keys: true,
-            policy: None,
             source,
+            ..Self::default()
         }
     }
 
@@ -162,9 +157,9 @@ impl Caller {
         }
     }
 
-    /// Whether its key has a policy. Such a client may learn nothing about the cluster.
+    /// Whether it has a policy or a user. Such a client may learn nothing about the cluster.
     pub(crate) const fn is_limited(&self) -> bool {
-        self.policy.is_some()
+        self.policies.is_some() || self.session_policy.is_some() || self.user.is_some()
     }
 
     /// Refuses a client that may not operate the cluster.

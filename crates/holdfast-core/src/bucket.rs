@@ -59,6 +59,18 @@ pub struct BucketAccess {
     pub policy: Option<Arc<str>>,
     /// The switches of S3's public access block, one bit each.
     pub public_access_block: Option<u8>,
+    pub ownership: BucketOwnership,
+}
+
+/// To whom a bucket and its objects belong.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct BucketOwnership {
+    /// `None`: the bucket belongs to no user.
+    pub user: Option<Arc<str>>,
+    /// S3's object ownership. `None`: the default, in which ACLs are off.
+    pub of_objects: Option<u8>,
+    /// The bucket's ACL. `None`: private.
+    pub acl: Option<Arc<str>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,8 +125,10 @@ pub struct AccessKey {
     pub name: String,
     pub created_ms: u64,
     pub state: KeyState,
-    /// What the key may do, as JSON. `None`: everything, in every bucket.
+    /// What the key may do, as JSON. `None`: everything.
     pub policy: Option<Arc<str>>,
+    /// The user to whose buckets the key is limited. `None`: all buckets.
+    pub user: Option<Arc<str>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -61,7 +61,7 @@ impl RegistryEntry {
                     && bucket.state != BucketState::Deleting
                     && bucket.access == BucketAccess::default()
             }
-            Self::Key(key) => key.policy.is_none(),
+            Self::Key(key) => key.policy.is_none() && key.user.is_none(),
             Self::Setting(_) => false,
         }
     }

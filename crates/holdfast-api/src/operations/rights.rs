@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use holdfast_core::bucket::{Bucket, BucketAccess};
+use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess};
 use holdfast_core::request::ReadFault;
 use holdfast_s3::error::ErrorCode;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
@@ -32,8 +32,16 @@ pub struct Caller {
     pub principal: String,
     /// Whether it may manage access keys, mark members and repair nodes.
     pub manages_keys: bool,
-    /// The policy of its access key.
-    pub policy: Option<Arc<str>>,
+    /// The user to whose buckets it is limited.
+    pub user: Option<Arc<str>>,
+    /// The name of the role that it has assumed.
+    pub role: Option<Arc<str>>,
+    /// Its own policies, of which one must allow a request. `None`: it needs none.
+    pub policies: Option<Vec<Arc<str>>>,
+    /// The policy of a temporary key, which must allow every request, too.
+    pub session_policy: Option<Arc<str>>,
+    /// The policy of the key that assumed its role. Only what that denies counts.
+    pub denying_policy: Option<Arc<str>>,
     pub source: RequestSource,
 }
 
@@ -114,6 +122,18 @@ impl<'a> WantedAction<'a> {
 }
 
 impl Caller {
+    /// The client that has proved to have this key.
+    pub fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
+        Self {
+            principal: key.id.clone(),
+            manages_keys: is_root,
+            user: key.user.clone(),
+            policies: key.policy.clone().map(|policy| vec![policy]),
+            source,
+            ..Self::default()
+        }
+    }
+
     fn request<'a>(&'a self, wanted: WantedAction<'a>, resource: &'a str) -> PolicyRequest<'a> {
         let text = |value: &'a Option<HeaderValue>| str::from_utf8(value.as_ref()?.as_bytes()).ok();
         PolicyRequest {
@@ -162,12 +182,14 @@ impl PolicyCache {
         Ok(policy)
     }
 
-    fn of_key(&self, caller: &Caller) -> BackendResult<Option<Arc<AccessPolicy>>> {
-        caller
-            .policy
-            .as_ref()
-            .map(|text| self.get(text, PolicyHolder::AccessKey))
-            .transpose()
+    fn of_key(&self, caller: &Caller) -> BackendResult<Option<Vec<Arc<AccessPolicy>>>> {
+        let parse = |texts: &Vec<Arc<str>>| {
+            texts
+                .iter()
+                .map(|text| self.get(text, PolicyHolder::AccessKey))
+                .collect()
+        };
+        caller.policies.as_ref().map(parse).transpose()
     }
 
     fn of_bucket(&self, bucket: &Bucket) -> BackendResult<Option<Arc<AccessPolicy>>> {
@@ -248,7 +270,8 @@ impl Backend {
         } else {
             Permission::Unstated
         };
-        if of_key.is_none() && of_bucket.is_none() {
+        if of_key.is_none() && of_bucket.is_none() && caller.session_policy.is_none() && caller.denying_policy.is_none()
+        {
             return Ok(without_policies);
         }
         if !is_signed && !matches!(wanted.action, "GetObject" | "ListBucket" | "GetBucketLocation") {
@@ -256,7 +279,23 @@ impl Backend {
         }
         let resource = wanted.resource(name);
         let request = caller.request(wanted, &resource);
-        let by_key = of_key.map_or(without_policies, |policy| policy.permission(&request));
+        if let Some(text) = &caller.denying_policy
+            && self.policies.get(text, PolicyHolder::AccessKey)?.permission(&request) == Permission::Denied
+        {
+            return Ok(Permission::Denied);
+        }
+        if let Some(text) = &caller.session_policy {
+            let by_session = self.policies.get(text, PolicyHolder::AccessKey)?.permission(&request);
+            if by_session != Permission::Allowed {
+                return Ok(by_session);
+            }
+        }
+        let by_key = of_key
+            .iter()
+            .flatten()
+            .map(|policy| policy.permission(&request))
+            .max()
+            .unwrap_or(without_policies);
         let Some(policy) = of_bucket else { return Ok(by_key) };
         let is_restricted = bucket.is_some_and(|bucket| block_of(&bucket.access).restricts_public_buckets());
         Ok(match policy.permission(&request) {
@@ -274,7 +313,9 @@ impl Backend {
         let is_its_own = self
             .policies
             .of_key(caller)?
-            .is_some_and(|policy| policy.opens_bucket(&caller.request(wanted, name)));
+            .iter()
+            .flatten()
+            .any(|policy| policy.opens_bucket(&caller.request(wanted, name)));
         match self.permission(caller, name, existing.as_deref(), wanted)? {
             Permission::Allowed => Ok(None),
             Permission::Unstated if is_its_own && existing.is_some() => Ok(existing),
@@ -295,7 +336,9 @@ impl Backend {
         };
         let mut buckets = self.client.buckets().await?;
         buckets.retain(|bucket| {
-            policy.opens_bucket(&caller.request(wanted, &bucket.name))
+            policy
+                .iter()
+                .any(|policy| policy.opens_bucket(&caller.request(wanted, &bucket.name)))
                 || self
                     .authorize(
                         caller,

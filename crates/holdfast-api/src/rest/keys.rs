@@ -320,6 +320,7 @@ pub(super) fn new_key(name: String) -> AccessKey {
         created_ms: now_ms(),
         state: KeyState::Enabled,
         policy: None,
+        user: None,
     }
 }
 
@@ -344,6 +345,7 @@ mod tests {
             created_ms: 0,
             state: KeyState::Enabled,
             policy: None,
+            user: None,
         };
         let shown = |key: &AccessKey| serde_json::to_value(key_json(key)).unwrap();
         assert_eq!(shown(&key).get("created"), None);

@@ -178,12 +178,7 @@ impl S3App {
             .map_err(OperationError::Read)?
         {
             Some(key) if key.state == KeyState::Enabled => {
-                let caller = Caller {
-                    manages_keys: self.root_key_id.as_ref() == Some(&key.id),
-                    principal: key.id,
-                    policy: key.policy,
-                    source,
-                };
+                let caller = Caller::of_key(&key, self.root_key_id.as_ref() == Some(&key.id), source);
                 Ok((caller, signature.verify(&key.secret)?))
             }
             // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.

@@ -82,6 +82,7 @@ async fn no_change_of_a_key_is_lost() {
         created_ms: 0,
         state: KeyState::Enabled,
         policy: None,
+        user: None,
     };
     client.create_access_key_once(key).await.unwrap();
     let append = |key: Option<AccessKey>| {

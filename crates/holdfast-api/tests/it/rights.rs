@@ -23,6 +23,7 @@ fn with_key() -> Server {
         created_ms: 1,
         state: KeyState::Enabled,
         policy: None,
+        user: None,
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime

@@ -8,7 +8,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
+use crate::bucket::{
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+};
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
 use crate::ids::{ActorId, PartId, Tick, UploadId};
@@ -83,10 +85,23 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     writer.u8(SIDE_VERSION);
     match entry {
         RegistryEntry::Bucket(bucket) if bucket.access != BucketAccess::default() => {
-            writer.u8(2);
+            let ownership = &bucket.access.ownership;
+            let has_ownership = *ownership != BucketOwnership::default();
+            writer.u8(if has_ownership { 5 } else { 2 });
             write_bucket(&mut writer, bucket);
             bucket.access.policy.write(&mut writer);
             bucket.access.public_access_block.write(&mut writer);
+            if has_ownership {
+                ownership.user.write(&mut writer);
+                ownership.of_objects.write(&mut writer);
+                ownership.acl.write(&mut writer);
+            }
+        }
+        RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
+            writer.u8(6);
+            write_access_key(&mut writer, key);
+            key.policy.write(&mut writer);
+            user.write(&mut writer);
         }
         RegistryEntry::Key(
             key @ AccessKey {
@@ -127,13 +142,21 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
     let entry = match reader.u8()? {
         0 => RegistryEntry::Bucket(read_bucket(&mut reader)?),
         1 => RegistryEntry::Key(read_access_key(&mut reader)?),
-        2 => {
+        kind @ (2 | 5) => {
             let bucket = read_bucket(&mut reader)?;
-            let access = BucketAccess {
+            let mut access = BucketAccess {
                 policy: Field::read(&mut reader)?,
                 public_access_block: Field::read(&mut reader)?,
+                ownership: BucketOwnership::default(),
             };
-            if access == BucketAccess::default() {
+            if kind == 5 {
+                access.ownership = BucketOwnership {
+                    user: Field::read(&mut reader)?,
+                    of_objects: Field::read(&mut reader)?,
+                    acl: Field::read(&mut reader)?,
+                };
+            }
+            if access == BucketAccess::default() || (kind == 5 && access.ownership == BucketOwnership::default()) {
                 return Err(DecodeError::NotCanonical {
                     what: "access to a bucket",
                 });
@@ -151,6 +174,14 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
             name: reader.str("name of a setting", OBJECT_KEY_BYTES_MAX)?,
             value: Field::read(&mut reader)?,
         }),
+        6 => {
+            let key = read_access_key(&mut reader)?;
+            RegistryEntry::Key(AccessKey {
+                policy: Field::read(&mut reader)?,
+                user: Some(Field::read(&mut reader)?),
+                ..key
+            })
+        }
         tag => {
             return Err(DecodeError::BadTag {
                 what: "kind of registry entry",
@@ -457,5 +488,6 @@ fn read_access_key(from: &mut Decoder<'_>) -> Result<AccessKey, DecodeError> {
             }
         },
         policy: None,
+        user: None,
     })
 }

@@ -1,7 +1,9 @@
 //! Random values of everything that has a format, within the limits of `wire::limit`.
 
 use bytes::Bytes;
-use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
+use holdfast_core::bucket::{
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+};
 use holdfast_core::content::{BodyForm, Content, Manifest, ManifestPart, StoredBody, VersionKind};
 use holdfast_core::context::Context;
 use holdfast_core::fingerprint::Digest;
@@ -11,7 +13,7 @@ use holdfast_core::ids::{
 use holdfast_core::message::{MessageHeader, OpId};
 use holdfast_core::place::Place;
 use holdfast_core::record::{Record, Version};
-use holdfast_core::registry::RegistryEntry;
+use holdfast_core::registry::{RegistryEntry, StoredSetting};
 use holdfast_core::request::{ObjectCount, UploadInfo, UploadPart, UploadState};
 use holdfast_core::wire::record::RowLocal;
 use holdfast_core::wire::rows::{EntryRow, PartRow, UploadRow};
@@ -213,22 +215,49 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
         .boxed()
 }
 
+fn shared_text() -> BoxedStrategy<Option<std::sync::Arc<str>>> {
+    proptest::option::of(text().prop_map(std::sync::Arc::from)).boxed()
+}
+
+fn access() -> BoxedStrategy<BucketAccess> {
+    let ownership = (shared_text(), any::<Option<u8>>(), shared_text())
+        .prop_map(|(user, of_objects, acl)| BucketOwnership { user, of_objects, acl });
+    (shared_text(), any::<Option<u8>>(), ownership)
+        .prop_map(|(policy, public_access_block, ownership)| BucketAccess {
+            policy,
+            public_access_block,
+            ownership,
+        })
+        .boxed()
+}
+
 fn bucket() -> BoxedStrategy<RegistryEntry> {
     let conflict = prop_oneof![Just(Conflict::Newest), Just(Conflict::Siblings)];
     let state = prop_oneof![Just(BucketState::Live), Just(BucketState::Deleted)];
-    (text(), settings(), text(), number(), conflict, state, any::<u32>())
-        .prop_map(|(name, settings, owner, created_ms, conflict, state, deletions)| {
-            RegistryEntry::Bucket(Bucket {
-                name,
-                settings,
-                owner,
-                created_ms,
-                conflict,
-                state,
-                deletions,
-                access: BucketAccess::default(),
-            })
-        })
+    (
+        text(),
+        settings(),
+        text(),
+        number(),
+        conflict,
+        state,
+        any::<u32>(),
+        access(),
+    )
+        .prop_map(
+            |(name, settings, owner, created_ms, conflict, state, deletions, access)| {
+                RegistryEntry::Bucket(Bucket {
+                    name,
+                    settings,
+                    owner,
+                    created_ms,
+                    conflict,
+                    state,
+                    deletions,
+                    access,
+                })
+            },
+        )
         .boxed()
 }
 
@@ -238,22 +267,25 @@ fn access_key() -> BoxedStrategy<RegistryEntry> {
         Just(KeyState::Disabled),
         Just(KeyState::Deleted)
     ];
-    (text(), text(), text(), number(), state)
-        .prop_map(|(id, secret, name, created_ms, state)| {
+    (text(), text(), text(), number(), state, shared_text(), shared_text())
+        .prop_map(|(id, secret, name, created_ms, state, policy, user)| {
             RegistryEntry::Key(AccessKey {
                 id,
                 secret,
                 name,
                 created_ms,
                 state,
-                policy: None,
+                policy,
+                user,
             })
         })
         .boxed()
 }
 
 pub fn entry() -> BoxedStrategy<EntryRow> {
-    (prop_oneof![bucket(), access_key()], bytes())
+    let setting =
+        (text(), shared_text()).prop_map(|(name, value)| RegistryEntry::Setting(StoredSetting { name, value }));
+    (prop_oneof![bucket(), access_key(), setting], bytes())
         .prop_map(|(entry, extensions)| EntryRow { entry, extensions })
         .boxed()
 }

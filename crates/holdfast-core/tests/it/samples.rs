@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use holdfast_core::announcement::{Announcement, FormerActor, PriorKnowledge};
-use holdfast_core::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Conflict, KeyState};
+use holdfast_core::bucket::{
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+};
 use holdfast_core::chord::{ChordPeer, Hop};
 use holdfast_core::content::{BodyForm, Content, Manifest, ManifestPart, StoredBody, VersionKind};
 use holdfast_core::context::Context;
@@ -20,7 +22,7 @@ use holdfast_core::message::{
 };
 use holdfast_core::place::Place;
 use holdfast_core::record::{Record, Version};
-use holdfast_core::registry::RegistryEntry;
+use holdfast_core::registry::{RegistryEntry, StoredSetting};
 use holdfast_core::request::{
     Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, ObjectCount, PageEntry, Put, PutOutcome, PutValue,
     ReadChunk, ReadFault, Request, StateChange, Upload, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies,
@@ -218,12 +220,27 @@ pub fn access_key() -> AccessKey {
         created_ms: 1_750_000_000_000,
         state: KeyState::Disabled,
         policy: None,
+        user: None,
     }
 }
 
 /// Registry entries of this program, and one to which a newer program has added fields.
 pub fn entries() -> Vec<(&'static str, EntryRow)> {
     let row = |entry, extensions| EntryRow { entry, extensions };
+    let mut owned = bucket();
+    owned.access.ownership = BucketOwnership {
+        user: Some("alice".into()),
+        of_objects: Some(1),
+        acl: Some("acl".into()),
+    };
+    let of_user = AccessKey {
+        user: Some("alice".into()),
+        ..access_key()
+    };
+    let setting = StoredSetting {
+        name: "name".into(),
+        value: Some("value".into()),
+    };
     vec![
         ("entry-bucket", row(RegistryEntry::Bucket(bucket()), Bytes::new())),
         (
@@ -240,6 +257,7 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
                     access: BucketAccess {
                         policy: Some("{}".into()),
                         public_access_block: Some(5),
+                        ..BucketAccess::default()
                     },
                     ..bucket()
                 }),
@@ -256,6 +274,12 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
                 Bytes::new(),
             ),
         ),
+        (
+            "entry-bucket-ownership",
+            row(RegistryEntry::Bucket(owned), Bytes::new()),
+        ),
+        ("entry-key-user", row(RegistryEntry::Key(of_user), Bytes::new())),
+        ("entry-setting", row(RegistryEntry::Setting(setting), Bytes::new())),
         ("entry-key", row(RegistryEntry::Key(access_key()), Bytes::new())),
         (
             "entry-bucket-extended",

@@ -62,6 +62,7 @@ impl ClusterClient {
             created_ms: 0,
             state: KeyState::Enabled,
             policy: None,
+            user: None,
         }
     }
 
@@ -161,6 +162,7 @@ mod tests {
             created_ms: 1,
             state: KeyState::Enabled,
             policy: None,
+            user: None,
         };
         let gateway = Arc::new(Gateway {
             key: key.clone(),

@@ -142,6 +142,7 @@ mod tests {
             created_ms: 1,
             state,
             policy: None,
+            user: None,
         }
     }
 

@@ -148,6 +148,7 @@ fn key(number: u128) -> AccessKey {
         created_ms: 1,
         state: KeyState::Enabled,
         policy: None,
+        user: None,
     }
 }
 

@@ -90,6 +90,7 @@ pub(super) fn access_key(cx: &mut TaskContext<'_>, row_key: &str) -> (WrittenObj
         created_ms: EPOCH_MS + cx.world.now_us / 1_000,
         state: *cx.rng.pick(&[KeyState::Enabled, KeyState::Disabled, KeyState::Deleted]),
         policy: None,
+        user: None,
     }))
 }
 

@@ -155,6 +155,7 @@ fn first_key(settings: &NodeSettings) -> Result<Option<AccessKey>, Failure> {
         created_ms: 0,
         state: KeyState::Enabled,
         policy: None,
+        user: None,
     }))
 }
 
