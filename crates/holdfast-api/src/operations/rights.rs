@@ -34,8 +34,8 @@ pub struct Caller {
     pub manages_keys: bool,
     /// The user to whose buckets it is limited.
     pub user: Option<Arc<str>>,
-    /// The name of the role that it has assumed.
-    pub role: Option<Arc<str>>,
+    /// The names of the roles that it has assumed.
+    pub roles: Vec<Arc<str>>,
     /// Its own policies, of which one must allow a request. `None`: it needs none.
     pub policies: Option<Vec<Arc<str>>>,
     /// The policy of a temporary key, which must allow every request, too.
