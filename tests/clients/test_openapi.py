@@ -61,6 +61,8 @@ expected-statuses = [{usual}, "412", "416"]
 # Events never end, so no answer can be held to a schema; the checks below read some. `object_level_authorization` is about
 # callers who own different objects, of which REST has none.
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
+# A request that replaced the admin token would end the run.
+EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 
 

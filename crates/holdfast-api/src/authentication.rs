@@ -1,20 +1,26 @@
-//! Authenticates REST and gRPC requests: by the admin token, or by an access key's signature.
+//! Authenticates requests: by a signature, or on REST and gRPC also by the admin token.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::bucket::{AccessKey, KeyState};
+use holdfast_core::request::ReadFault;
+use holdfast_node::client::is_valid_key_id;
+use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::error::{ErrorCode, S3Error};
-use holdfast_s3::signature::{SignedPayload, v4};
+use holdfast_s3::signature::{Signature, SignedPayload, v4};
 use holdfast_s3::url::Parameters;
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
+use crate::admin_token::{self, admin_key_id, wrong_token};
 use crate::clock::now_ms;
-use crate::operations::{Backend, Caller, RequestSource};
+use crate::link_keys;
+use crate::operations::{Backend, Caller, OperationError, RequestSource};
 use crate::problem::{ApiResult, Problem};
 use crate::serve::{ApiConfig, ConnectionInfo};
+use crate::tickets::LONG_REQUESTS;
 
 /// Principal of a request that carries the admin token.
 pub(crate) const ADMIN: &str = "admin";
@@ -26,7 +32,9 @@ const KEY_NAMED_ADMIN: &str = "key/admin";
 #[derive(Clone)]
 pub(crate) struct Authenticator {
     backend: Arc<Backend>,
-    admin_token: Option<blake3::Hash>,
+    /// The admin token, unless the cluster has replaced it.
+    pub(crate) configured_token: Option<Arc<str>>,
+    pub(crate) secrets_without_tls: Option<bool>,
     root_key_id: Option<String>,
     is_tls: bool,
     pub(crate) recheck_interval: Duration,
@@ -36,7 +44,8 @@ impl Authenticator {
     pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
         Self {
             backend,
-            admin_token: config.admin_token.as_ref().map(|token| blake3::hash(token.as_bytes())),
+            configured_token: config.admin_token.as_deref().map(Arc::from),
+            secrets_without_tls: config.secrets_without_tls,
             root_key_id: config.root_key_id.clone(),
             is_tls: config.tls.is_some(),
             recheck_interval: config.limits.recheck_interval,
@@ -47,21 +56,31 @@ impl Authenticator {
         &self.backend
     }
 
-    /// Compares hashes: that takes constant time, and does not reveal the token's length.
-    pub(crate) fn is_admin_token(&self, token: &str) -> ApiResult<bool> {
-        let hash = self.admin_token.ok_or_else(|| {
-            Problem::new(
-                StatusCode::FORBIDDEN,
-                "denied",
-                "this gateway was started without an admin token, so it accepts none",
-                "start the gateway with --admin-token, ask a node, or use an access key",
-            )
-        })?;
-        Ok(hash == blake3::hash(token.as_bytes()))
-    }
-
     pub(crate) fn source(&self, request: &Parts, connection: &ConnectionInfo) -> RequestSource {
         RequestSource::new(connection.remote.ip(), self.is_tls, &request.headers)
+    }
+
+    /// The client that made a signature. `s3_operation` is `None` on REST and gRPC.
+    pub(crate) async fn signer(
+        &self,
+        signature: &Signature,
+        s3_operation: Option<&str>,
+        source: RequestSource,
+    ) -> Result<(Caller, SignedPayload), SignerError> {
+        if s3_operation == Some("GetObject") && signature.key_id.starts_with(link_keys::KEY_ID_PREFIX) {
+            let ended = || ErrorCode::AccessDenied.because("This link was changed or taken back. Ask for a new one.");
+            // In a box, because the future of every request would otherwise have room for it.
+            return Ok(Box::pin(self.sharer(signature, source)).await?.ok_or_else(ended)?);
+        }
+        let key = self.backend.client.access_key(&signature.key_id).await?;
+        // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.
+        let key = key.filter(|key| key.state == KeyState::Enabled).ok_or_else(|| {
+            ErrorCode::InvalidAccessKeyId
+                .because("The AWS Access Key Id you provided does not exist in our records.")
+                .with("AWSAccessKeyId", &signature.key_id)
+        })?;
+        let payload = signature.verify(&key.secret)?;
+        Ok((self.key_holder(key, source), payload))
     }
 
     /// The client that has proved to have this key.
@@ -71,7 +90,7 @@ impl Authenticator {
 
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
     /// disabled or deleted.
-    pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> ApiResult<Option<Caller>> {
+    pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> Result<Option<Caller>, ReadFault> {
         let id = match subject {
             ADMIN => return Ok(Some(Caller::admin(source))),
             KEY_NAMED_ADMIN => ADMIN,
@@ -82,18 +101,34 @@ impl Authenticator {
         Ok(key.map(|key| self.key_holder(key, source)))
     }
 
-    /// Resolves when this caller may no longer watch the cluster. An endless response ends then.
-    /// The signature is not checked again, because it is valid for some minutes only.
-    pub(crate) async fn revoked(self, caller: Caller) -> Problem {
-        loop {
-            tokio::time::sleep(self.recheck_interval).await;
-            match self.resume(caller.subject(), caller.source.clone()).await {
-                Ok(Some(now)) if now.is_limited() => return Problem::limited_key(),
-                Ok(Some(_)) => {}
-                Ok(None) => return denied("the access key was disabled or deleted"),
-                Err(problem) => return problem,
-            }
+    /// The secret by which a subject proves itself. `None` if the cluster stores none.
+    pub(crate) fn secret_name(&self, subject: &str) -> Option<String> {
+        let id = match subject {
+            ADMIN => return Some(ADMIN_TOKEN.to_owned()),
+            KEY_NAMED_ADMIN => ADMIN,
+            id => id,
+        };
+        if self.root_key_id.as_deref() == Some(id) {
+            return Some(ROOT_KEY.to_owned());
         }
+        is_valid_key_id(id).then(|| key_secret_name(id))
+    }
+
+    /// A future that resolves when this caller may no longer watch the cluster. An endless response
+    /// ends then. The signature is not checked again, because it is valid for some minutes only.
+    pub(crate) async fn revoked(self, caller: Caller) -> ApiResult<impl Future<Output = Problem> + Send> {
+        let ticket = self.ticket(caller.subject(), LONG_REQUESTS).await?;
+        Ok(async move {
+            loop {
+                tokio::time::sleep(self.recheck_interval).await;
+                match self.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await {
+                    Ok(Some(now)) if now.is_limited() => return Problem::limited_key(),
+                    Ok(Some(_)) => {}
+                    Ok(None) => return revocation(),
+                    Err(fault) => return fault.into(),
+                }
+            }
+        })
     }
 
     /// Verifies the credentials in a request's head. The caller compares the signed hash of the
@@ -111,28 +146,27 @@ impl Authenticator {
             .to_str()
             .map_err(|_| denied("the Authorization header is not text"))?;
         if let Some(token) = value.strip_prefix("Bearer ") {
-            return if self.is_admin_token(token.trim())? {
-                Ok((Caller::admin(source), SignedPayload::Unsigned))
-            } else {
-                Err(Problem::new(
-                    StatusCode::FORBIDDEN,
-                    "denied",
-                    "this is not the admin token of the cluster",
-                    "check the token",
-                ))
-            };
+            self.require_private(&source)?;
+            if !self.is_admin_token(token.trim()).await? {
+                return Err(wrong_token());
+            }
+            return Ok((Caller::admin(source), SignedPayload::Unsigned));
         }
         let query = Parameters::parse(request.uri.query()).map_err(unverified)?;
         let signed = v4::of_header(request, &query, now_ms() / 1000).map_err(unverified)?;
-        let key = self.backend.client.access_key(&signed.key_id).await?;
-        let Some(key) = key.filter(|key| key.state == KeyState::Enabled) else {
-            return Err(denied("the access key does not exist or is disabled"));
+        let (caller, payload) = if signed.key_id.starts_with(admin_token::KEY_ID_PREFIX) {
+            let token = self.admin_token().await?;
+            if blake3::hash(signed.key_id.as_bytes()) != blake3::hash(admin_key_id(&token).as_bytes()) {
+                return Err(wrong_token());
+            }
+            (Caller::admin(source), signed.verify(&token).map_err(unverified)?)
+        } else {
+            self.signer(&signed, None, source).await?
         };
-        let payload = signed.verify(&key.secret).map_err(unverified)?;
         if matches!(payload, SignedPayload::Chunked { .. }) {
             return Err(Problem::not_implemented("a body with signed chunks"));
         }
-        Ok((self.key_holder(key, source), payload))
+        Ok((caller, payload))
     }
 }
 
@@ -141,6 +175,7 @@ impl Caller {
     pub(crate) fn admin(source: RequestSource) -> Self {
         Self {
             principal: ADMIN.to_owned(),
+            is_admin_token: true,
             manages_keys: true,
             source,
             ..Self::default()
@@ -150,7 +185,7 @@ impl Caller {
     /// Its name in a session or a grant. Operators choose some ids, so the principal alone does not
     /// tell an access key from the admin token.
     pub(crate) fn subject(&self) -> &str {
-        if self.principal == ADMIN && !self.manages_keys {
+        if self.principal == ADMIN && !self.is_admin_token {
             KEY_NAMED_ADMIN
         } else {
             &self.principal
@@ -185,7 +220,61 @@ impl Caller {
     }
 }
 
+/// Why a signature names no client.
+pub(crate) enum SignerError {
+    Refused(S3Error),
+    Unread(ReadFault),
+}
+
+impl From<S3Error> for SignerError {
+    fn from(error: S3Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<ReadFault> for SignerError {
+    fn from(fault: ReadFault) -> Self {
+        Self::Unread(fault)
+    }
+}
+
+impl From<SignerError> for S3Error {
+    fn from(error: SignerError) -> Self {
+        match error {
+            SignerError::Refused(error) => error,
+            SignerError::Unread(fault) => OperationError::Read(fault).into(),
+        }
+    }
+}
+
+impl From<SignerError> for Problem {
+    fn from(error: SignerError) -> Self {
+        match error {
+            SignerError::Refused(error) => unverified(error),
+            SignerError::Unread(fault) => fault.into(),
+        }
+    }
+}
+
+/// The name under which the replacement of an access key's secret is noted.
+pub(crate) fn key_secret_name(id: &str) -> String {
+    ["key/", id].concat()
+}
+
+/// The answer to a client that lost its credentials while its request ran.
+pub(crate) fn revocation() -> Problem {
+    Problem::new(
+        StatusCode::FORBIDDEN,
+        "denied",
+        "the access key was disabled or deleted, or a secret was replaced",
+        "send the request again with current credentials",
+    )
+}
+
 fn unverified(error: S3Error) -> Problem {
+    if error.code == ErrorCode::InvalidAccessKeyId {
+        return denied("the access key does not exist or is disabled");
+    }
     if error.code == ErrorCode::RequestTimeTooSkewed {
         let advice = "correct the clock of the client or of the node";
         return Problem::new(StatusCode::FORBIDDEN, "clock_skew", error.message, advice);

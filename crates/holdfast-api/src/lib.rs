@@ -10,6 +10,7 @@
 //! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
 
+mod admin_token;
 mod authentication;
 mod bucket_counts;
 mod clock;
@@ -19,6 +20,7 @@ mod dots;
 pub mod grpc;
 mod health;
 pub mod ingest;
+mod link_keys;
 mod object_validation;
 pub mod operations;
 mod position;
@@ -29,4 +31,7 @@ pub mod rest;
 pub mod s3;
 pub mod serve;
 pub mod server;
+mod tickets;
 mod watch;
+
+pub use admin_token::admin_key_id;

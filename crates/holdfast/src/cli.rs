@@ -15,6 +15,7 @@ use crate::client::list::LsArgs;
 use crate::client::object::{CatArgs, StatArgs};
 use crate::client::remove::RmArgs;
 use crate::client::repair::RepairArgs;
+use crate::client::secret::{self, SecretCommand};
 use crate::client::share::ShareArgs;
 use crate::client::sync::SyncArgs;
 use crate::client::{bucket, cluster, copy, env, health, key, list, object, remove, repair, share, sync};
@@ -79,6 +80,9 @@ pub enum CliCommand {
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
+    /// List the secrets of the cluster, or replace one
+    #[command(subcommand)]
+    Secret(SecretCommand),
     /// Show details of a bucket, change its policy, or recover objects of a deleted one
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -121,6 +125,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Share(args) => share::run(args, json).await,
         CliCommand::Rm(args) => remove::run(args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
+        CliCommand::Secret(command) => secret::run(command, json).await,
         CliCommand::Bucket(command) => bucket::run(command, json).await,
         CliCommand::Cluster(command) => cluster::run(command, json).await,
         CliCommand::Locate(args) => cluster::locate(args, json).await,

@@ -13,6 +13,7 @@ mod dev;
 mod failure;
 mod gateway;
 mod repl;
+mod secret_file;
 mod server;
 
 use std::process::ExitCode;

@@ -70,9 +70,9 @@ function end() {
 
 async function signOut() {
   try {
-    await send("DELETE", "/console/session");
+    const { everywhere } = await send("DELETE", "/console/session");
     end();
-    say("Signed out.");
+    say(everywhere ? "Signed out." : "Signed out, but some nodes may not know it.");
   } catch (problem) {
     sayProblem(problem);
   }
@@ -112,6 +112,6 @@ follow(() => {
 try {
   begin(await send("GET", "/console/session"));
 } catch (problem) {
-  if (problem instanceof Problem && (problem.status === 401 || problem.status === 403)) show();
+  if (problem instanceof Problem && (problem.status === 401 || problem.error === "foreign")) show();
   else put(main, problemSheet(problem, () => location.reload()));
 }

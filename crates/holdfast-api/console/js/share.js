@@ -16,7 +16,7 @@ export function shareForm(bucket, key) {
     try {
       const link = await send("POST", at(bucket, "share", key), undefined, { query: { expires_s: expiry.value } });
       put(result, command(link.url), h("p", { class: "dim small" },
-        `Everybody with this link can read the object until ${when(link.until)}. To end it sooner, turn off the key ${link.signed_by}. That ends all its links.`));
+        `Everybody with this link can read the object until ${when(link.until)}. It ends sooner if you lose that right, or the secret share-links is replaced.`));
     } catch (problem) {
       put(result, h("p", {}, explain(problem).join(" ")));
     }

@@ -10,6 +10,7 @@ mod csrf;
 mod preview;
 mod session;
 pub(crate) mod sign_in;
+mod sign_outs;
 
 use axum::extract::{Path, Request};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -18,6 +19,7 @@ use http::StatusCode;
 pub(crate) use csrf::{SessionCookie, check_element, check_script};
 pub(crate) use preview::{make_harmless, read as previewed};
 pub(crate) use session::{Session, Sessions};
+pub(crate) use sign_outs::is_signed_out;
 
 /// Every page of the console.
 pub(crate) async fn page(request: Request) -> Response {

@@ -2,13 +2,11 @@
 //!
 //! The cookie says who signed in, until when, and through which process. It ends in a BLAKE3 code,
 //! keyed with a key that all members derive from the cluster's secret. So every member accepts it,
-//! and the console of another node continues when this node is lost. Nodes share no other state, so
-//! the rest is limited by time:
+//! and the console of another node continues when this node is lost.
 //!
 //! - A session lasts 15 minutes. Only the process that began it renews it, for at most 12 hours.
-//! - The node that signs a session out remembers that for as long as the session could have been
-//!   renewed, and tells the other nodes in a datagram, which may be lost. A node that missed the
-//!   datagram accepts a stolen cookie until its 15 minutes are over.
+//! - A sign-out is stored in the registry ([`super::sign_outs`]). That needs a majority, so the node
+//!   also remembers it, and tells the others in a datagram, which may be lost.
 //! - Disabling or deleting an access key ends its sessions at the next request, on every node.
 //!
 //! **Invariant.** Memory for signed-out sessions is bounded, and only somebody who is signed in can
@@ -35,13 +33,13 @@ const CODE_BYTES: usize = 32;
 /// A signed-in session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Session {
-    id: u128,
+    pub(super) id: u128,
     /// Id of the process that began it.
     process: u64,
-    begun_ms: u64,
+    pub(super) begun_ms: u64,
     /// When it ends, in Unix milliseconds.
     pub(crate) until_ms: u64,
-    /// Who signed in: a [`crate::operations::Caller::subject`].
+    /// Who signed in: a ticket ([`crate::tickets`]).
     pub(crate) principal: String,
 }
 

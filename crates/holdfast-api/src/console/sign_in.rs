@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use holdfast_core::bucket::KeyState;
 use http::header::{HeaderValue, SET_COOKIE};
@@ -16,10 +16,12 @@ use serde_json::{Value, json};
 
 use super::csrf::{COOKIE_NAME, HEADER, SessionCookie, check_script, is_same_origin};
 use super::session::{SESSION_MS, Session};
+use super::sign_outs;
 use crate::clock::now_ms;
 use crate::operations::{Caller, RequestSource};
 use crate::problem::Problem;
 use crate::rest::{RestAuthenticator, document, format_time};
+use crate::tickets::SESSIONS;
 
 /// Delays the answer to wrong credentials, which slows down guessing.
 const REFUSED_AFTER: Duration = Duration::from_millis(300);
@@ -39,12 +41,14 @@ pub(crate) struct Credentials {
 /// `POST /console/session`: signs in.
 pub(crate) async fn sign_in(
     State(authenticator): State<Arc<RestAuthenticator>>,
+    Extension(source): Extension<RequestSource>,
     request: Request<Body>,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     if !head.headers.contains_key(HEADER) || !is_same_origin(&head) {
         return Err(cross_origin());
     }
+    authenticator.verifier.require_private(&source)?;
     let credentials: Credentials = document(body).await?;
     let Some(caller) = verified(&authenticator, &credentials).await? else {
         tokio::time::sleep(REFUSED_AFTER).await;
@@ -55,16 +59,22 @@ pub(crate) async fn sign_in(
             "check both; `holdfast key create NAME` creates a new key",
         ));
     };
-    let session = authenticator.sessions.begin(caller.subject().to_owned(), now_ms());
+    let ticket = authenticator.verifier.ticket(caller.subject(), SESSIONS).await?;
+    let session = authenticator.sessions.begin(ticket, now_ms());
     Ok(signed_in(&authenticator, &caller, &session))
 }
 
 /// `GET /console/session`: who is signed in and until when. It also renews the session.
 pub(crate) async fn current_session(
     State(authenticator): State<Arc<RestAuthenticator>>,
+    Extension(source): Extension<RequestSource>,
     request: Request<Body>,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
+    // The console asks this first, so it can warn before the user types a secret.
+    if authenticator.verifier.secrets_without_tls == Some(false) {
+        authenticator.verifier.require_private(&source)?;
+    }
     let session = valid_session(&authenticator, &head)?;
     // Also checks that the access key is still enabled.
     let caller = authenticator.caller(&session, &RequestSource::default()).await?;
@@ -80,7 +90,12 @@ pub(crate) async fn sign_out(
     let (head, _) = request.into_parts();
     let session = valid_session(&authenticator, &head)?;
     authenticator.sessions.sign_out(&session, now_ms());
-    let mut response = Json(json!({ "status": "success" })).into_response();
+    // Without a majority the browser must lose its cookie all the same.
+    let everywhere = !authenticator.shares_sessions()
+        || sign_outs::store(&authenticator.backend().client, &session)
+            .await
+            .is_ok();
+    let mut response = Json(json!({ "status": "success", "everywhere": everywhere })).into_response();
     set_cookie(&authenticator, &mut response, "", 0);
     Ok(response)
 }
@@ -99,7 +114,9 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
     let source = RequestSource::default();
     if !given.admin_token.is_empty() {
         return Ok(authenticator
-            .is_admin_token(given.admin_token.trim())?
+            .verifier
+            .is_admin_token(given.admin_token.trim())
+            .await?
             .then(|| Caller::admin(source)));
     }
     let key = authenticator

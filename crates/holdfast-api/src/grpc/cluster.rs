@@ -58,7 +58,7 @@ impl Cluster for Service {
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.0.require_node("events")?;
-        let revoked = self.1.clone().revoked(caller_of(&request)?);
+        let revoked = self.1.clone().revoked(caller_of(&request)?).await?;
         let stopping = request.extensions().get::<ShutdownSignal>().cloned();
         Ok(Response::new(events::watch(Arc::clone(&self.0), stopping, revoked)))
     }

@@ -30,6 +30,8 @@ const POLICIES_KEPT_MAX: usize = 4_096;
 pub struct Caller {
     /// An access key id, or `admin`. Empty: the request is not signed.
     pub principal: String,
+    /// An access key may have the id `admin`, too.
+    pub is_admin_token: bool,
     /// Whether it may manage access keys, mark members and repair nodes.
     pub manages_keys: bool,
     /// The user to whose buckets it is limited.
@@ -55,6 +57,12 @@ pub struct RequestSource {
 }
 
 impl RequestSource {
+    /// The client's address, if others on the network can read what it sends.
+    pub(crate) fn plain_remote_address(&self) -> Option<IpAddr> {
+        self.address
+            .filter(|address| !self.is_tls && !address.to_canonical().is_loopback())
+    }
+
     /// Address and TLS are those of the connection. Any client could forge `X-Forwarded-For`.
     pub fn new(address: IpAddr, is_tls: bool, headers: &HeaderMap) -> Self {
         Self {

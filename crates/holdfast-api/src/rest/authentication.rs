@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, FutureExt};
 use holdfast_s3::signature::SignedPayload;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use crate::authentication::Authenticator;
 use crate::clock::now_ms;
-use crate::console::{Session, SessionCookie, Sessions, sign_in};
+use crate::console::{Session, SessionCookie, Sessions, is_signed_out, sign_in};
 use crate::operations::{Backend, Caller, RequestSource};
 use crate::problem::Problem;
 use crate::serve::ApiConfig;
+use crate::tickets::SESSIONS;
 
 /// Authenticates REST requests.
 pub(crate) struct RestAuthenticator {
@@ -35,9 +37,9 @@ impl RestAuthenticator {
         self.verifier.backend()
     }
 
-    /// Whether `token` is the admin token.
-    pub(crate) fn is_admin_token(&self, token: &str) -> Result<bool, Problem> {
-        self.verifier.is_admin_token(token)
+    /// A session of a gateway is valid in that one process only.
+    pub(crate) fn shares_sessions(&self) -> bool {
+        self.backend().server.node().is_some()
     }
 
     /// The client of a request, by its credentials or by its console session.
@@ -54,23 +56,34 @@ impl RestAuthenticator {
         self.verifier.verify(request, source.clone()).await
     }
 
-    /// Resolves when the caller of this request has lost its access key or its console session, or
-    /// when its key has got a policy.
-    pub(super) async fn revoked(self: Arc<Self>, caller: Caller, request: Parts) {
+    /// A future that resolves when the caller of this request has lost its credentials or its
+    /// console session, or when its key has got a policy.
+    pub(super) async fn revoked(
+        self: Arc<Self>,
+        caller: Caller,
+        request: Parts,
+    ) -> Result<BoxFuture<'static, ()>, Problem> {
         if request.headers.contains_key(AUTHORIZATION) {
-            self.verifier.clone().revoked(caller).await;
-            return;
+            return Ok(self.verifier.clone().revoked(caller).await?.map(drop).boxed());
         }
-        while let Some(Ok(now)) = self.console_caller(&request, &caller.source).await
-            && !now.is_limited()
-        {
-            tokio::time::sleep(self.verifier.recheck_interval).await;
-        }
+        Ok(Box::pin(async move {
+            while let Some(Ok(now)) = self.console_caller(&request, &caller.source).await
+                && !now.is_limited()
+            {
+                tokio::time::sleep(self.verifier.recheck_interval).await;
+            }
+        }))
     }
 
-    /// The client of a valid session. The session's key must still be enabled.
+    /// The client of a session that is not signed out, and whose ticket still holds.
     pub(crate) async fn caller(&self, session: &Session, source: &RequestSource) -> Result<Caller, Problem> {
-        let caller = self.verifier.resume(&session.principal, source.clone()).await?;
+        if self.shares_sessions() && is_signed_out(&self.backend().client, session).await? {
+            return Err(sign_in::session_expired());
+        }
+        let caller = self
+            .verifier
+            .redeem(&session.principal, SESSIONS, source.clone())
+            .await?;
         caller.ok_or_else(sign_in::session_expired)
     }
 

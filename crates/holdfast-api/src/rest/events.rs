@@ -168,6 +168,7 @@ pub(super) async fn follow(
     request: Parts,
 ) -> ApiResult<Response> {
     app.backend.require_node("events")?;
+    let revoked = Arc::clone(&app.authenticator).revoked(caller, request).await?;
     let backend = Arc::clone(&app.backend);
     let notices = backend.server.events();
     let formatter = Arc::new(EventFormatter::of(&backend));
@@ -184,7 +185,7 @@ pub(super) async fn follow(
     });
     // Sent at once, so that the client knows that the stream works before the first event.
     let first = stream::once(async { Ok(Bytes::from_static(b": listening\n\n")) });
-    let lines = lines.take_until(Arc::clone(&app.authenticator).revoked(caller, request));
+    let lines = lines.take_until(revoked);
     let mut response = Response::new(Body::from_stream(first.chain(lines)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));

@@ -269,7 +269,7 @@ async fn change(
 }
 
 /// `None`: the key does not exist. A deleted key never returns, whichever change races with this one.
-async fn edit_key(
+pub(super) async fn edit_key(
     client: &ClusterClient,
     id: &str,
     edit: impl Fn(&mut AccessKey) + Send + Sync,
@@ -312,7 +312,7 @@ fn key_json(key: &AccessKey) -> Key {
     }
 }
 
-pub(super) fn new_key(name: String) -> AccessKey {
+fn new_key(name: String) -> AccessKey {
     AccessKey {
         id: key_id(random_u128()),
         secret: new_secret(),
@@ -325,7 +325,7 @@ pub(super) fn new_key(name: String) -> AccessKey {
 }
 
 /// 160 random bits as 40 hex digits.
-fn new_secret() -> String {
+pub(super) fn new_secret() -> String {
     format!("{:032x}{:08x}", random_u128(), random_u128() >> 96)
 }
 

@@ -33,6 +33,7 @@ mod orphans;
 mod problem_responses;
 mod query;
 mod repair;
+mod secrets;
 mod share;
 mod stats;
 mod stream;
@@ -210,6 +211,7 @@ impl RestApp {
         }
         if head.uri.path().starts_with("/console") {
             log_entry.note().identify("console", None);
+            head.extensions.insert(source.clone());
         }
         // Credentials are optional here. Wrong ones may be meant for a proxy, so they are no error.
         if head.uri.path() == "/metrics"
@@ -224,10 +226,10 @@ impl RestApp {
         }
         if head.uri.path().starts_with(transfers::PATH) {
             let grant = transfers::grant_of(self.authenticator.backend(), &head)?;
+            let caller = transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
             log_entry
                 .note()
-                .identify(operation(&head), Some(grant.principal.clone()));
-            let caller = transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
+                .identify(operation(&head), Some(caller.principal.clone()));
             head.extensions.insert(caller);
             head.extensions.insert(grant);
             return Ok(Request::from_parts(head, Body::new(body)));
@@ -259,6 +261,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), Some("locate")) | (Some("locate"), _) => "locate",
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
+        (Some("secrets"), _) => "secrets",
         (Some("orphans"), _) => "orphans",
         (Some("repair"), _) => "repair",
         (Some("free-space"), _) => "free-space",
@@ -332,6 +335,8 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
+        .routes(routes!(secrets::list))
+        .routes(routes!(secrets::replace))
         .routes(routes!(health::live))
         .routes(routes!(health::ready))
         .routes(routes!(metrics::read))

@@ -196,7 +196,7 @@ mod tests {
         assert!(routed.contains("/v1/buckets"), "{routed:?}");
         assert_eq!(routed, documented);
         for path in &routed {
-            let at = ["{bucket}", "{key}", "{id}", "{member}"]
+            let at = ["{bucket}", "{key}", "{id}", "{member}", "{name}"]
                 .iter()
                 .fold(path.clone(), |at, parameter| at.replace(parameter, "none"));
             for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE"] {

@@ -17,6 +17,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::App;
 use crate::operations::Caller;
+use crate::problem::ApiResult;
 
 /// Interval between keep-alive comments. Writing them reveals a client that has gone away.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -38,7 +39,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
         body = String, content_type = "text/event-stream",
         example = "event: happened\ndata: {\"at\":\"2026-01-02T03:04:05.678Z\",\"event\":\"down\",\"member\":{\"id\":\"6f1c2b7a9d3e4f50\",\"name\":\"node-2\"},\"node\":{\"id\":\"1a2b3c4d5e6f7081\",\"name\":\"node-1\"}}\n\n"))
 )]
-pub(super) async fn follow(State(app): App, Extension(caller): Extension<Caller>, request: Parts) -> Response {
+pub(super) async fn follow(State(app): App, Extension(caller): Extension<Caller>, request: Parts) -> ApiResult {
+    let revoked = Arc::clone(&app.authenticator).revoked(caller, request).await?;
     let state = app.watch.state();
     // The first view must not rest on old reports.
     state.refresh_reports(&app.backend.server.view()).await;
@@ -55,10 +57,10 @@ pub(super) async fn follow(State(app): App, Extension(caller): Extension<Caller>
         };
         Some((Ok::<_, Infallible>(Bytes::from(line)), frames))
     });
-    let lines = lines.take_until(Arc::clone(&app.authenticator).revoked(caller, request));
+    let lines = lines.take_until(revoked);
     let mut response = Response::new(Body::from_stream(stream::iter(begin).chain(lines)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    Ok(response)
 }

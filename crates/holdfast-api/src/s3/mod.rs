@@ -12,23 +12,22 @@ mod memory_budget;
 use std::sync::Arc;
 
 use axum::body::Body;
-use holdfast_core::bucket::KeyState;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
-use holdfast_s3::error::ErrorCode::InvalidAccessKeyId;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::policy::action_of;
 use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::response::{self, Account};
-use holdfast_s3::signature::{Signature, SignedPayload};
+use holdfast_s3::signature::SignedPayload;
 use holdfast_s3::{headers, table};
 use http::request::Parts;
 use http::{Request, Response};
 use http_body::Body as _;
 use hyper::body::Incoming;
 
+use crate::authentication::Authenticator;
 use crate::clock::now_ms;
-use crate::operations::{Backend, Caller, OperationError, RequestSource};
+use crate::operations::{Backend, Caller, RequestSource};
 use crate::request_id;
 use crate::serve::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody};
 use body::DecodedBody;
@@ -40,7 +39,7 @@ pub struct S3App {
     backend: Arc<Backend>,
     endpoint: S3Endpoint,
     account: Account,
-    root_key_id: Option<String>,
+    authenticator: Authenticator,
     rest_port: OtherPort,
     documents: MemoryBudget,
     /// Anybody can send the fields of a form, so they must not compete with documents.
@@ -63,8 +62,8 @@ impl S3App {
                     .to_string(),
                 region: config.region.clone(),
             },
+            authenticator: Authenticator::new(config, Arc::clone(&backend)),
             backend,
-            root_key_id: config.root_key_id.clone(),
             rest_port: OtherPort::rest(config),
             documents: MemoryBudget::default(),
             form_fields: MemoryBudget::default(),
@@ -136,7 +135,7 @@ impl S3App {
                 Some(form) => form.fields.signature(&self.endpoint)?,
                 None => request.signature(&self.endpoint, now_s)?,
             };
-            let verified = self.verify(&signature, source).await?;
+            let verified = self.authenticator.signer(&signature, Some(row.name), source).await?;
             log.note().identify(row.name, Some(signature.key_id));
             verified
         };
@@ -167,24 +166,5 @@ impl S3App {
             return long_copy::respond(copy, log.path().to_owned(), log.request_id().to_owned()).await;
         }
         call.run(operation, body).await
-    }
-
-    async fn verify(&self, signature: &Signature, source: RequestSource) -> S3Result<(Caller, SignedPayload)> {
-        match self
-            .backend
-            .client
-            .access_key(&signature.key_id)
-            .await
-            .map_err(OperationError::Read)?
-        {
-            Some(key) if key.state == KeyState::Enabled => {
-                let caller = Caller::of_key(&key, self.root_key_id.as_ref() == Some(&key.id), source);
-                Ok((caller, signature.verify(&key.secret)?))
-            }
-            // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.
-            _ => Err(InvalidAccessKeyId
-                .because("The AWS Access Key Id you provided does not exist in our records.")
-                .with("AWSAccessKeyId", &signature.key_id)),
-        }
     }
 }

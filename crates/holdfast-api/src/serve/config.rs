@@ -21,6 +21,8 @@ pub struct ApiConfig {
     pub base_domains: Vec<String>,
     /// Token for `Authorization: Bearer`. `None`: only signatures are accepted.
     pub admin_token: Option<String>,
+    /// Whether secrets may travel over plain HTTP beyond loopback. `None`: yes, with a warning.
+    pub secrets_without_tls: Option<bool>,
     /// The access key that may manage keys, like the admin token.
     pub root_key_id: Option<String>,
     /// Key that encrypts console sessions. If all members have the same key, a session is valid on
@@ -95,6 +97,7 @@ impl Default for ApiConfig {
             s3_advertise: String::new(),
             rest_advertise: String::new(),
             admin_token: None,
+            secrets_without_tls: None,
             root_key_id: None,
             session_key: None,
             presigned_v2: true,

@@ -42,6 +42,16 @@ pub struct ClusterView {
     pub not_caught_up: Vec<NodeId>,
 }
 
+impl ClusterView {
+    /// Whether a member is known to run a release from before settings and link keys.
+    pub(crate) fn has_outdated_member(&self) -> bool {
+        self.members
+            .iter()
+            .filter_map(|member| member.facts.as_ref())
+            .any(|facts| facts.format_level == 1)
+    }
+}
+
 /// A member, as another node sees it.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {

@@ -280,19 +280,11 @@ fn an_upload_in_parts_becomes_an_object() {
 
 /// The root key signed these links, so nothing could end one early.
 #[test]
-fn an_administrators_link_ends_when_its_key_is_disabled() {
+fn an_administrators_link_can_be_taken_back() {
     let server = Server::start();
     with_token(&server, "PUT", "/v1/buckets/things", b"");
     with_token(&server, "PUT", "/v1/buckets/things/objects/a%20b", b"shared");
     let shared = with_token(&server, "POST", "/v1/buckets/things/share/a%20b?expires_s=60", b"").json();
-    let signer = shared["signed_by"].as_str().unwrap();
-    let next_signer = || {
-        with_token(&server, "POST", "/v1/buckets/things/share/b", b"").json()["signed_by"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    };
-    assert_eq!(next_signer(), signer);
     let url = shared["url"].as_str().unwrap();
     let path = url.strip_prefix("http://127.0.0.1:9000").unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: 127.0.0.1:9000\r\ncontent-length: 0\r\n\r\n");
@@ -301,10 +293,9 @@ fn an_administrators_link_ends_when_its_key_is_disabled() {
     let forged = request.replace("a%20b", "other");
     assert_eq!(exchange(server.s3, forged.as_bytes()).status, 403);
     assert_eq!(
-        with_token(&server, "POST", &format!("/v1/keys/{signer}/disable"), b"").status,
+        with_token(&server, "POST", "/v1/secrets/share-links/replace", b"").status,
         200
     );
-    assert_ne!(next_signer(), signer);
     assert_eq!(exchange(server.s3, request.as_bytes()).status, 403);
     for query in ["?expires_s=0", "?expires_s=604801"] {
         let refused = with_token(&server, "POST", &format!("/v1/buckets/things/share/a{query}"), b"");

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::console::signed_in;
 use crate::grpc::{access::signed, with_clients};
 use crate::rest::request;
-use crate::server::Server;
+use crate::server::{Server, TOKEN};
 use crate::sign::call;
 
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -49,6 +49,23 @@ fn a_rest_stream_ends_with_its_key() {
             let body = if method == "PUT" { READ_ONLY } else { b"" };
             request(&server, method, &revoke, &[], body).status
         });
+    }
+}
+
+#[test]
+fn a_rest_stream_ends_when_its_secret_is_replaced() {
+    let (server, key, secret) = with_key();
+    let by_root = call("GET", "/v1/cluster/events");
+    let mut by_key = call("GET", "/v1/cluster/stream");
+    (by_key.key, by_key.secret) = (key.clone(), secret);
+    let by_token = format!("GET /v1/cluster/events HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {TOKEN}\r\n\r\n");
+    for (name, watch) in [
+        (key.as_str(), by_key.bytes()),
+        ("root-key", by_root.bytes()),
+        ("admin-token", by_token.into_bytes()),
+    ] {
+        let path = format!("/v1/secrets/{name}/replace");
+        assert_ends(&server, &watch, || request(&server, "POST", &path, &[], b"").status);
     }
 }
 

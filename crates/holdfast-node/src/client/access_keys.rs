@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::leases::LEASE;
 use super::registry::unix_ms;
+use super::secrets::ROOT_KEY_SETTING;
 use super::{CachedEntry, ClusterClient};
 
 /// Whether an access key may have this id. Operators choose some ids, and a signature separates
@@ -27,7 +28,7 @@ impl ClusterClient {
     /// The access key with this id, even if it is disabled.
     pub async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, ReadFault> {
         if id == self.inner.root.id {
-            return Ok(Some(self.root_key()));
+            return Ok(Some(self.root_key().await?));
         }
         let (lookups, row_key) = (&self.inner.lookups, access_key_row_key(id));
         let read = || self.clone().current_entry(row_key.clone());
@@ -49,21 +50,22 @@ impl ClusterClient {
             RegistryEntry::Key(key) if key.state != KeyState::Deleted => Some(key),
             _ => None,
         });
-        Ok(std::iter::once(self.root_key()).chain(keys).collect())
+        Ok(std::iter::once(self.root_key().await?).chain(keys).collect())
     }
 
-    /// The root key. It is part of the cluster file and cannot be disabled.
-    fn root_key(&self) -> AccessKey {
+    /// The root key. It cannot be disabled. Its id and its first secret are in the cluster file.
+    pub async fn root_key(&self) -> Result<AccessKey, ReadFault> {
+        let replaced = self.setting(ROOT_KEY_SETTING).await?;
         let root = &self.inner.root;
-        AccessKey {
+        Ok(AccessKey {
             id: root.id.clone(),
-            secret: root.secret.clone(),
+            secret: replaced.as_deref().unwrap_or(&root.secret).to_owned(),
             name: "root".into(),
             created_ms: 0,
             state: KeyState::Enabled,
             policy: None,
             user: None,
-        }
+        })
     }
 
     /// Changes an access key. `change` gets the key as it is stored, deleted or not, and returns

@@ -14,6 +14,7 @@ mod leases;
 mod lookups;
 mod registry;
 mod requests;
+pub mod secrets;
 mod settings;
 
 use std::sync::Arc;

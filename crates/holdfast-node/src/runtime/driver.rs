@@ -127,8 +127,8 @@ impl Inner {
                     let _ = client.send(found);
                 }
             }
-            // Done in `feed`.
-            Effect::RegistryChanged(_) => {}
+            // `feed` has published the new registry.
+            Effect::RegistryChanged(_) => self.registry_changes.send_replace(()),
         }
     }
 

@@ -47,7 +47,7 @@ use holdfast_core::request::Answer;
 use holdfast_core::storage::Storage;
 use holdfast_store::Engine;
 use tokio::net::TcpListener;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::{broadcast, oneshot, watch};
 
 use crate::client::{ClusterClient, ClusterClientConfig, context_key};
 use crate::gateway::GatewayAdmission;
@@ -85,6 +85,7 @@ struct Inner {
     lookups: Mutex<HashMap<u64, oneshot::Sender<LookupResult>>>,
     next_token: AtomicU64,
     registry: RwLock<Arc<Registry>>,
+    registry_changes: watch::Sender<()>,
     /// Unreadable registry rows that the log has reported.
     entries_unreadable: AtomicU64,
     cluster: ClusterSpec,
@@ -152,6 +153,7 @@ impl RunningNode {
         let (actor, boot, entries_unreadable) = (node.actor(), node.boot(), node.entries_unreadable());
         let inner = Arc::new(Inner {
             registry: RwLock::new(node.registry()),
+            registry_changes: watch::Sender::new(()),
             entries_unreadable: AtomicU64::new(0),
             chunks: engine.clone(),
             core: Mutex::new(Core { node, engine }),
@@ -197,6 +199,12 @@ impl RunningNode {
     #[must_use]
     pub const fn client(&self) -> &ClusterClient {
         &self.client
+    }
+
+    /// Signals each change of this node's copy of the registry.
+    #[must_use]
+    pub fn registry_changes(&self) -> watch::Receiver<()> {
+        self.inner.registry_changes.subscribe()
     }
 
     /// Registry rows (buckets and access keys) that could not be read in this run. They are

@@ -12,7 +12,9 @@ use clap::Args;
 use reqwest::{Certificate, Client, ClientBuilder, Url};
 
 use crate::client::local_node::LocalNode;
+use crate::config::has_token_flag;
 use crate::failure::{Exit, Failure};
+use crate::secret_file;
 
 #[derive(Args, Debug, Clone)]
 pub struct S3Args {
@@ -30,6 +32,9 @@ pub struct S3Args {
     /// Id of the access key
     #[arg(long, env = "AWS_ACCESS_KEY_ID", value_name = "ID", help_heading = "Connection")]
     pub access_key: Option<String>,
+    /// File with the secret of the access key. It goes before --secret-key
+    #[arg(long = "secret-key-file", env = "HOLDFAST_SECRET_KEY_FILE", value_name = "FILE", value_parser = secret_file::read_argument, help_heading = "Connection")]
+    pub secret_key_from_file: Option<String>,
     /// Secret of the access key. Set it in the environment: other users can see command lines
     #[arg(
         long,
@@ -71,6 +76,9 @@ pub struct RestEndpointArgs {
         help_heading = "Connection"
     )]
     pub rest_endpoints: Option<String>,
+    /// File with the administrator's token. It goes before --admin-token
+    #[arg(long = "admin-token-file", env = "HOLDFAST_ADMIN_TOKEN_FILE", value_name = "FILE", value_parser = secret_file::read_argument, help_heading = "Connection")]
+    pub admin_token_from_file: Option<String>,
     /// Administrator's token, from the file admin-token in any node's data directory
     #[arg(
         long,
@@ -80,6 +88,9 @@ pub struct RestEndpointArgs {
         help_heading = "Connection"
     )]
     pub admin_token: Option<String>,
+    /// Send the token itself instead of signing with it, as nodes of earlier releases need
+    #[arg(long, env = "HOLDFAST_SEND_ADMIN_TOKEN", value_parser = clap::builder::FalseyValueParser::new(), help_heading = "Connection")]
+    pub send_admin_token: bool,
 }
 
 #[derive(Args, Debug, Clone)]
@@ -112,7 +123,8 @@ impl S3Args {
     }
 
     pub fn credentials(&self) -> Result<rusty_s3::Credentials, Failure> {
-        match (present(self.access_key.as_deref()), present(self.secret_key.as_deref())) {
+        let secret = present(self.secret_key_from_file.as_deref()).or(present(self.secret_key.as_deref()));
+        match (present(self.access_key.as_deref()), secret) {
             (Some(id), Some(secret)) => Ok(rusty_s3::Credentials::new(id, secret)),
             (None, None) if let Some(local_node) = LocalNode::in_environment() => {
                 let (id, secret) = local_node.root_key()?;
@@ -137,7 +149,17 @@ impl RestArgs {
     }
 
     pub fn token(&self) -> Result<String, Failure> {
-        if let Some(token) = present(self.to.admin_token.as_deref()) {
+        // The environment of a node may still hold a token that was replaced. Its file is current.
+        let is_local = parse_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref()).is_none();
+        if is_local
+            && !has_token_flag()
+            && let Some(Ok(token)) = LocalNode::in_environment().map(|node| node.admin_token())
+        {
+            return Ok(token);
+        }
+        if let Some(token) =
+            present(self.to.admin_token_from_file.as_deref()).or(present(self.to.admin_token.as_deref()))
+        {
             return Ok(token.to_owned());
         }
         match LocalNode::in_environment() {

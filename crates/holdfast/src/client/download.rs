@@ -36,7 +36,7 @@ pub async fn to_file(s3: &S3Client, from: &HfUri, path: &Path, progress: &Progre
         .open(&partial)
         .await;
     let mut file = opened.map_err(|error| Failure::io(format!("{} cannot be written", partial.display()), &error))?;
-    output_target::keep_mode(&partial, path);
+    output_target::keep_mode(&file, path);
     let done = match stream(s3, from, response, &mut file, progress).await {
         Ok(moved) => file
             .sync_all()

@@ -4,6 +4,7 @@
 //! standard output, as text or with `--json` as one JSON value a line. Progress and failures go to
 //! standard error.
 
+pub mod admin_signature;
 pub mod body_upload;
 pub mod bucket;
 pub mod bucket_policy;
@@ -36,6 +37,7 @@ pub mod repair_output;
 pub mod rest;
 pub mod s3;
 pub mod s3_response;
+pub mod secret;
 pub mod share;
 pub mod sync;
 pub mod transfer;

@@ -4,9 +4,11 @@
 //! link. So the download follows links, writes to devices and pipes, and keeps the mode of a file
 //! that it replaces.
 
-use std::fs::Permissions;
+use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, RawMode, fchmod};
 
 /// Where the bytes go.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,15 +29,17 @@ pub fn resolve(target: &Path) -> OutputTarget {
 
 /// Gives a new file the mode of the one that it will replace, and keeps it writable for the owner.
 /// If that fails, the file keeps the default mode.
-pub fn keep_mode(file: &Path, replaced: &Path) {
+pub fn keep_mode(file: impl AsFd, replaced: &Path) {
     if let Ok(found) = std::fs::metadata(replaced) {
         let mode = found.permissions().mode() & 0o777 | 0o600;
-        let _ = std::fs::set_permissions(file, Permissions::from_mode(mode));
+        let _ = fchmod(file, Mode::from_raw_mode(mode as RawMode));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{File, Permissions};
+
     use super::*;
 
     /// `cp hf://b/k /dev/null` replaced `/dev/null` with a file.
@@ -57,7 +61,7 @@ mod tests {
         assert_eq!(resolve(&link), OutputTarget::Regular(file.clone()));
         assert_eq!(resolve(&new), OutputTarget::Regular(new.clone()));
         std::fs::write(&new, b"new").expect("writes");
-        keep_mode(&new, &link);
+        keep_mode(File::open(&new).expect("opens"), &link);
         assert_eq!(
             std::fs::metadata(&new).expect("is there").permissions().mode() & 0o777,
             0o600

@@ -7,6 +7,7 @@
 use reqwest::{Client, Method, Response, Url};
 use serde_json::Value;
 
+use crate::client::admin_signature;
 use crate::client::connect_error::ConnectError;
 use crate::client::connection::{RestArgs, error_chain, http, http_without_timeout};
 use crate::client::s3_response::policy_advice;
@@ -16,6 +17,7 @@ pub struct RestClient {
     http: Client,
     endpoints: Vec<Url>,
     token: String,
+    sends_token: bool,
     /// Sent with every request.
     headers: Vec<(&'static str, &'static str)>,
 }
@@ -30,6 +32,7 @@ impl RestClient {
             http: http(&endpoints, args.ca_bundle.as_deref())?,
             endpoints,
             token: args.token()?,
+            sends_token: args.to.send_admin_token,
             headers: Vec::new(),
         })
     }
@@ -152,18 +155,23 @@ impl RestClient {
         let writes = method != Method::GET;
         let mut last = None;
         for endpoint in &self.endpoints {
-            let mut request = self
-                .http
-                .request(method.clone(), address(endpoint, path, query))
-                .bearer_auth(&self.token);
-            for (name, value) in &self.headers {
-                request = request.header(*name, *value);
-            }
-            if let Some(body) = &body {
-                request = request.header("content-type", body.kind).body(body.bytes.clone());
-            }
-            match request.send().await {
-                Ok(response) => return wrong_port(&response).map_or(Ok(response), Err),
+            let request = || {
+                let mut request = self.http.request(method.clone(), address(endpoint, path, query));
+                for (name, value) in &self.headers {
+                    request = request.header(*name, *value);
+                }
+                if let Some(body) = &body {
+                    request = request.header("content-type", body.kind).body(body.bytes.clone());
+                }
+                request
+            };
+            let answered = if self.sends_token {
+                request().bearer_auth(&self.token).send().await.map(Ok)
+            } else {
+                admin_signature::send(request, &self.token).await
+            };
+            match answered {
+                Ok(answer) => return answer.and_then(|response| wrong_port(&response).map_or(Ok(response), Err)),
                 Err(error) => {
                     let sent = !error.is_connect();
                     let tried = if sent {

@@ -296,6 +296,7 @@ mod tests {
 
     fn s3(endpoints: &[&str]) -> S3Client {
         S3Client::from_args(&S3Args {
+            secret_key_from_file: None,
             endpoint: None,
             endpoints: Some(endpoints.join(",")),
             access_key: Some("HFEXAMPLE".to_owned()),

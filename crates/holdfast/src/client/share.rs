@@ -21,6 +21,8 @@ const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_S),
 /// Print a link with which anybody can read an object for a while
 #[derive(Args, Debug)]
 #[command(mut_arg("admin_token", |arg| arg.hide(true)))]
+#[command(mut_arg("admin_token_from_file", |arg| arg.hide(true)))]
+#[command(mut_arg("send_admin_token", |arg| arg.hide(true)))]
 pub struct ShareArgs {
     /// The object, as hf://BUCKET/KEY
     pub uri: HfUri,
@@ -66,7 +68,7 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
         let (until, signer) = (short_date(field("until")), field("signed_by"));
         let _ = writeln!(
             std::io::stderr(),
-            "The link works until {until} UTC, while the key {signer} is enabled."
+            "The link works until {until} UTC, while the key {signer} may read the object."
         );
     }
     Ok(())

@@ -63,6 +63,10 @@ fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {
 /// Whether this process has its admin token from the environment file of a test cluster.
 pub fn has_dev_token() -> bool {
     let is_set = |name| std::env::var_os(name).is_some();
-    let has_flag = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--admin-token"));
-    is_set(DEV_VARIABLE) && is_set("HOLDFAST_ADMIN_TOKEN") && !has_flag
+    is_set(DEV_VARIABLE) && is_set("HOLDFAST_ADMIN_TOKEN") && !has_token_flag()
+}
+
+/// Whether the command line names an admin token, or its file.
+pub fn has_token_flag() -> bool {
+    std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--admin-token"))
 }

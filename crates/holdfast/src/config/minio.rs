@@ -43,8 +43,8 @@ pub fn apply(
     }
     if secret.len() < SECRET_BYTES_MIN {
         warnings.push(format!(
-            "INSECURE: MINIO_ROOT_PASSWORD can be guessed, and a root key cannot be changed later. Use {SECRET_BYTES_MIN} \
-             characters or more for data that matters"
+            "INSECURE: MINIO_ROOT_PASSWORD can be guessed. For data that matters, use {SECRET_BYTES_MIN} characters \
+             or more, or run `holdfast secret replace root-key`"
         ));
     }
     let ip = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));

@@ -9,6 +9,7 @@ mod environment;
 mod file;
 mod minio;
 mod resolve;
+mod secret_files;
 mod settings;
 #[cfg(test)]
 mod settings_page;
@@ -25,11 +26,12 @@ use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
-pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, unknown_variables};
+pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
 pub use resolve::{NODE_PORT, resolve};
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 
 use crate::failure::Failure;
+use crate::secret_file;
 
 /// Arguments of `holdfast server`.
 #[derive(Args, Debug)]
@@ -66,6 +68,8 @@ pub struct ServerConfig {
     pub base_domains: Vec<String>,
     /// `None`: the S3 and REST ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// `None`: accepted, with a warning.
+    pub secrets_without_tls: Option<bool>,
     /// `None`: the cluster's own.
     pub admin_token: Option<String>,
     /// `None`: the cluster's own.
@@ -110,6 +114,7 @@ pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
     let has_file = args.config.is_some();
     let mut warnings = unknown_variables();
     let (settings, minio_root) = merge_sources(args, &mut warnings)?;
+    let settings = settings.read_secret_files(&mut warnings)?;
     let is_member = holdfast_node::identity::directory(&settings.data_dir()).exists();
     let mut config = match resolve(settings.clone()) {
         // A member no longer needs the settings that brought it into its cluster. The operator may
@@ -148,7 +153,9 @@ fn merge_sources(args: ServerArgs, warnings: &mut Vec<String>) -> Result<(NodeSe
         warnings.push(DEV_TOKEN_IGNORED.to_owned());
     }
     if let Some(path) = &args.config {
-        return Ok((settings.or(file::read(path)?), None));
+        let of_file = file::read(path)?;
+        warnings.extend(secret_file::open_to_others(path).filter(|_| of_file.has_secret()));
+        return Ok((settings.or(of_file), None));
     }
     let minio_root = match settings.root_access_key {
         None => minio::apply(environment::variables("MINIO_"), &mut settings, warnings),

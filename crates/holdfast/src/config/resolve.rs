@@ -67,6 +67,7 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         region: settings.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
         base_domains: base_domains(settings.base_domains.clone().unwrap_or_default())?,
         tls,
+        secrets_without_tls: settings.secrets_without_tls,
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
             .map(|(id, secret)| RootKey { id, secret }),

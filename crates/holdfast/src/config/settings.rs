@@ -143,6 +143,18 @@ pub struct NodeSettings {
     /// Private key of that certificate, in PEM
     #[arg(long, env = "HOLDFAST_TLS_KEY", value_name = "FILE", help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
+    /// Whether other machines may send the admin token, sign in and replace secrets over plain HTTP
+    /// [default: they may, with a warning]
+    #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    pub secrets_without_tls: Option<bool>,
+    /// File with the administrator's token. It goes before --admin-token
+    #[arg(
+        long,
+        env = "HOLDFAST_ADMIN_TOKEN_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
+    pub admin_token_file: Option<PathBuf>,
     /// Administrator's token for REST [default: the cluster's own, in the file admin-token in the
     /// data directory]
     #[arg(
@@ -156,9 +168,17 @@ pub struct NodeSettings {
     /// Id of the root access key [default: made at founding, in the file root-key in the data
     /// directory]
     ///
-    /// Give it to the founder. It cannot be changed later.
+    /// Give it to the founder. Only its secret can be replaced later.
     #[arg(long, env = "HOLDFAST_ROOT_ACCESS_KEY", value_name = "ID", help_heading = "Security")]
     pub root_access_key: Option<String>,
+    /// File with the secret of the root access key. It goes before --root-secret-key
+    #[arg(
+        long,
+        env = "HOLDFAST_ROOT_SECRET_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
+    pub root_secret_key_file: Option<PathBuf>,
     /// Secret of the root access key [default: made at founding]
     #[arg(
         long,
@@ -190,6 +210,14 @@ pub struct NodeSettings {
         help_heading = "First start"
     )]
     pub first_access_key: Option<String>,
+    /// File with the secret of that access key. It goes before --first-secret-key
+    #[arg(
+        long,
+        env = "HOLDFAST_FIRST_SECRET_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "First start"
+    )]
+    pub first_secret_key_file: Option<PathBuf>,
     /// Secret of that access key
     #[arg(
         long,
@@ -319,6 +347,10 @@ impl NodeSettings {
             base_domains: self.base_domains.or(other.base_domains),
             tls_cert: self.tls_cert.or(other.tls_cert),
             tls_key: self.tls_key.or(other.tls_key),
+            secrets_without_tls: self.secrets_without_tls.or(other.secrets_without_tls),
+            admin_token_file: self.admin_token_file.or(other.admin_token_file),
+            root_secret_key_file: self.root_secret_key_file.or(other.root_secret_key_file),
+            first_secret_key_file: self.first_secret_key_file.or(other.first_secret_key_file),
             admin_token: self.admin_token.or(other.admin_token),
             root_access_key: self.root_access_key.or(other.root_access_key),
             root_secret_key: self.root_secret_key.or(other.root_secret_key),

@@ -135,10 +135,28 @@ impl DevCluster {
                 "choose another --data, or remove this directory to start a new cluster",
             )
         })?;
-        Ok(Some(Self {
+        let mut cluster = Self {
             dir: absolute(dir)?,
             state,
-        }))
+        };
+        if let Some(token) = cluster.newest_file("admin-token") {
+            cluster.state.admin_token = token;
+        }
+        if let Some((_, secret)) = cluster
+            .newest_file("root-key")
+            .unwrap_or_default()
+            .split_once("AWS_SECRET_ACCESS_KEY=")
+        {
+            secret.clone_into(&mut cluster.state.secret_key);
+        }
+        Ok(Some(cluster))
+    }
+
+    /// `dev.json` has the first secrets. The nodes that were up at a replacement have the current ones.
+    fn newest_file(&self, name: &str) -> Option<String> {
+        let paths = self.nodes().into_iter().map(|node| node.data().join(name));
+        let newest = paths.max_by_key(|path| path.metadata().and_then(|found| found.modified()).ok())?;
+        Some(std::fs::read_to_string(newest).ok()?.trim().to_owned())
     }
 
     /// Fails if the directory holds no cluster.

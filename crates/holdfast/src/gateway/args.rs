@@ -67,6 +67,18 @@ pub struct GatewayArgs {
     /// Private key of that certificate, in PEM
     #[arg(long, env = "HOLDFAST_TLS_KEY", value_name = "FILE", help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
+    /// Whether other machines may send the admin token, sign in and replace secrets over plain HTTP
+    /// [default: they may, with a warning]
+    #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    pub secrets_without_tls: Option<bool>,
+    /// File with the administrator's token. It goes before --admin-token
+    #[arg(
+        long,
+        env = "HOLDFAST_ADMIN_TOKEN_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
+    pub admin_token_file: Option<PathBuf>,
     /// Administrator's token that REST and gRPC accept here; without it they only accept signed
     /// requests
     #[arg(
@@ -123,6 +135,8 @@ impl GatewayArgs {
             base_domains: self.base_domains.clone(),
             tls_cert: self.tls_cert.clone(),
             tls_key: self.tls_key.clone(),
+            secrets_without_tls: self.secrets_without_tls,
+            admin_token_file: self.admin_token_file.clone(),
             admin_token: self.admin_token.clone(),
             connections_max: self.connections_max,
             body_memory: self.body_memory,

@@ -17,6 +17,7 @@ use crate::allocator;
 use crate::config::{self, NODE_PORT, ServerConfig};
 use crate::dev::DEV_KEY_PREFIX;
 use crate::failure::Failure;
+use crate::secret_file;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
 use crate::server::signals::Signals;
@@ -24,7 +25,9 @@ use join::TokenSource;
 
 /// Runs `gateway`.
 pub fn run(args: GatewayArgs) -> Result<(), Failure> {
-    let mut config = config::resolve(args.settings())?;
+    let mut warnings = Vec::from_iter(args.token_file.as_deref().and_then(secret_file::open_to_others));
+    let mut config = config::resolve(args.settings().read_secret_files(&mut warnings)?)?;
+    config.warnings.extend(warnings);
     config.warnings.extend(config::unknown_variables());
     let seeds = Seeds::parse(&args.via, NODE_PORT).map_err(|error| {
         Failure::usage(
@@ -73,7 +76,7 @@ async fn run_gateway(
         Failure::new(error.to_string(), advice)
     })?;
     let mut admin_token = config.admin_token.clone();
-    if config::has_dev_token() && !admitted.root.id.starts_with(DEV_KEY_PREFIX) {
+    if config::has_dev_token() && args.admin_token_file.is_none() && !admitted.root.id.starts_with(DEV_KEY_PREFIX) {
         warn!("{}", config::DEV_TOKEN_IGNORED);
         admin_token = None;
     }

@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(session.s3.endpoint.as_deref(), Some("http://10.0.0.1:9000"));
         let asked = server.requests();
         assert!(
-            asked[0].contains("authorization: Bearer token of the tests"),
+            asked[0].contains("Credential=admin~") && !asked[0].contains("token of the tests"),
             "{asked:?}"
         );
     }

@@ -81,6 +81,8 @@ pub fn session(server: Option<&MockNode>) -> Session {
         to: RestEndpointArgs {
             rest_endpoint: server.map(|server| format!("http://{}", server.address)),
             rest_endpoints: None,
+            admin_token_from_file: None,
+            send_admin_token: false,
             admin_token: Some("token of the tests".to_owned()),
         },
         ca_bundle: None,
@@ -90,6 +92,7 @@ pub fn session(server: Option<&MockNode>) -> Session {
         endpoints: None,
         access_key: None,
         secret_key: None,
+        secret_key_from_file: None,
         region: "us-east-1".to_owned(),
         ca_bundle: None,
     };

@@ -112,17 +112,6 @@ pub fn warn_of_settled_differences(identity: &NodeIdentity, config: &ServerConfi
             "this node keeps the name with which it joined the cluster; the configured name is not used"
         );
     }
-    let Ok(cluster) = ClusterSpec::decode(&identity.layout) else {
-        return;
-    };
-    if let Some(key) = &config.root_key
-        && (key.id != cluster.root.id || key.secret != cluster.root.secret)
-    {
-        warn!(
-            root_key = cluster.root.id,
-            "the cluster keeps the root key with which it was founded; the configured root key is not used"
-        );
-    }
 }
 
 /// The present addresses of this member, of which the others are told if they changed.

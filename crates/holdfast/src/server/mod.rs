@@ -212,7 +212,7 @@ async fn serve(
     mut end: watch::Receiver<Option<StopReason>>,
 ) -> Result<NodeEnd, Failure> {
     let admin_token = secrets::admin_token(config, node.identity());
-    secrets::write_files(data_dir, &node.cluster().root, &admin_token, node.identity())?;
+    let keeping_files = secrets::keep_files_current(config, data_dir, node)?;
     let api = ApiConfig {
         session_key: Some(node.identity().secret.derive("console sessions")),
         ..service::api_config(config, limits, Some(admin_token), node.cluster().root.id.clone())
@@ -246,6 +246,7 @@ async fn serve(
             Ok(NodeEnd::Requested)
         }
         _ = end.changed() => stop_reason(&end),
+        never = keeping_files => match never {},
     };
     frontends.drain(|| node.end_event_streams()).await;
     reason

@@ -2,11 +2,15 @@
 //!
 //! The founder takes the root key from its settings or makes one, and gives it to every member. The
 //! admin token, unless set, is derived from the cluster's secret, so that all members accept the
-//! same one.
+//! same one. A value from `holdfast secret replace` goes before all of these.
 
+use std::convert::Infallible;
+
+use holdfast_node::client::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING};
 use holdfast_node::gateway::GatewayToken;
 use holdfast_node::identity::NodeIdentity;
-use holdfast_node::runtime::RootKey;
+use holdfast_node::runtime::{RootKey, RunningNode};
+use tracing::{error, warn};
 
 use crate::config::ServerConfig;
 use crate::dev::random_text;
@@ -37,13 +41,68 @@ pub fn admin_token(config: &ServerConfig, identity: &NodeIdentity) -> String {
     derived.iter().take(20).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Writes the root key, the admin token and the gateway token into the data directory.
-pub fn write_files(
+/// Writes the files now. The future writes them again whenever a secret is replaced.
+pub fn keep_files_current(
+    config: &ServerConfig,
     data_dir: &DataDir,
-    root: &RootKey,
-    admin_token: &str,
-    identity: &NodeIdentity,
-) -> Result<(), Failure> {
+    node: &RunningNode,
+) -> Result<impl Future<Output = Infallible>, Failure> {
+    let mut changes = node.registry_changes();
+    let mut last = None;
+    let mut update = move || {
+        let current = current(config, node);
+        if last.as_ref() != Some(&current) {
+            warn_of_unused(config, &current.0, &current.1);
+        }
+        let (root, token) = last.insert(current);
+        write_files(data_dir, root, token, node.identity())
+    };
+    update()?;
+    Ok(async move {
+        while changes.changed().await.is_ok() {
+            if let Err(failure) = update() {
+                error!(
+                    advice = failure.advice,
+                    "a file keeps a replaced secret: {}", failure.what
+                );
+            }
+        }
+        std::future::pending().await
+    })
+}
+
+/// The root key and the admin token, by this node's copy of the registry.
+fn current(config: &ServerConfig, node: &RunningNode) -> (RootKey, String) {
+    let registry = node.client().registry();
+    let replaced = |name: &str| registry.setting(name).map(ToString::to_string);
+    let RootKey { id, secret } = node.cluster().root.clone();
+    let secret = replaced(ROOT_KEY_SETTING).unwrap_or(secret);
+    let token = replaced(ADMIN_TOKEN_SETTING).unwrap_or_else(|| admin_token(config, node.identity()));
+    (RootKey { id, secret }, token)
+}
+
+fn warn_of_unused(config: &ServerConfig, root: &RootKey, token: &str) {
+    if config.root_key.as_ref().is_some_and(|configured| configured != root) {
+        warn!(
+            root_key = root.id,
+            "the cluster keeps the root key with which it was founded, or the one that replaced it; the configured root \
+             key is not used. The file root-key in the data directory has the current one"
+        );
+    }
+    if config
+        .admin_token
+        .as_ref()
+        .is_some_and(|configured| configured != token)
+    {
+        warn!(
+            "the admin token was replaced, so the configured one is refused: remove it from the settings. The file \
+             admin-token in the data directory has the current one"
+        );
+    }
+}
+
+/// Writes the root key, the admin token and the gateway token into the data directory.
+fn write_files(data_dir: &DataDir, root: &RootKey, admin_token: &str, identity: &NodeIdentity) -> Result<(), Failure> {
     let text = format!("AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}\n", root.id, root.secret);
     write_if_changed(data_dir, "root-key", &text)?;
     let gateway_token = GatewayToken::of(identity);

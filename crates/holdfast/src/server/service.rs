@@ -28,6 +28,12 @@ pub fn run(
     for warning in &config.warnings {
         warn!("{warning}");
     }
+    if config.tls.is_none() && config.secrets_without_tls.is_none() && !config.rest_bind.ip().is_loopback() {
+        warn!(
+            "INSECURE: the admin token and sign-ins are accepted over plain HTTP. Use TLS, refuse them with \
+             --secrets-without-tls=false, or trust this network with --secrets-without-tls"
+        );
+    }
     let is_json = config.log_format == LogFormat::Json;
     machine::check_clock()?;
     let limits = client_limits::choose(&config, machine::raise_open_files());
@@ -62,6 +68,7 @@ pub fn api_config(
         region: config.region.clone(),
         base_domains: config.base_domains.clone(),
         admin_token,
+        secrets_without_tls: config.secrets_without_tls,
         root_key_id: Some(root_key_id),
         tls: config.tls.clone(),
         limits: ApiLimits {

@@ -74,6 +74,9 @@ export async function show(main, { session, signal }) {
     return [h("code", {}, key.access_key_id), key.name || "–", limits, state(isOn ? "good" : "away", isOn ? "on" : "off"), when(key.created), acts || h("span", { class: "dim" }, "always on")];
   }
   await load();
+  if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),
+    table("Secrets", [["Name"], ["Replaced"], ["Purpose", "optional"]], secrets.map((one) => [one.name, one.replaced ? when(one.replaced) : "never", one.about])),
+    command("holdfast secret replace NAME"))), () => {});
 }
 
 function shown(key) {

@@ -28,7 +28,7 @@ const BYTES_MAX: usize = 128 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX;
 /// The operation that a grant allows, and its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Grant {
-    /// Who requested the grant: a [`crate::operations::Caller::subject`].
+    /// Who requested the grant: a ticket ([`crate::tickets`]).
     pub(crate) principal: String,
     /// Expiry, in Unix milliseconds.
     pub(crate) expires_ms: u64,

@@ -16,6 +16,7 @@ use crate::authentication::Authenticator;
 use crate::clock::now_ms;
 use crate::operations::{Backend, Caller, RequestSource};
 use crate::problem::{ApiResult, Problem};
+use crate::tickets::GRANTS;
 pub(super) use grant::Grant;
 use grant::GrantError;
 
@@ -48,12 +49,12 @@ pub(super) fn grant_of(backend: &Backend, request: &Parts) -> ApiResult<Grant> {
 
 /// The client that asked for the grant, with the rights that it has now.
 pub(super) async fn caller_of(verifier: &Authenticator, grant: &Grant, source: RequestSource) -> ApiResult<Caller> {
-    verifier.resume(&grant.principal, source).await?.ok_or_else(|| {
+    verifier.redeem(&grant.principal, GRANTS, source).await?.ok_or_else(|| {
         Problem::new(
             StatusCode::FORBIDDEN,
             "denied",
-            "the access key that asked for the grant was disabled or deleted",
-            "request a new grant with another key",
+            "the access key that asked for the grant was disabled or deleted, or a secret was replaced",
+            "request a new grant with current credentials",
         )
     })
 }

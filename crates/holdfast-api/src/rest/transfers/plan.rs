@@ -28,6 +28,7 @@ use crate::clock::now_ms;
 use crate::operations::{Backend, Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 use crate::server::{ClusterView, NodeControl};
+use crate::tickets::GRANTS;
 
 /// Default and maximum lifetime of a grant, in seconds.
 const EXPIRES_S_MAX: u64 = 600;
@@ -250,6 +251,7 @@ pub(in super::super) async fn read(
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
+    let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
     let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
     let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
     let (version, manifest) = (&found.version, found.manifest()?);
@@ -259,7 +261,7 @@ pub(in super::super) async fn read(
         backend: &app.backend,
         bucket: &bucket,
         key: &key,
-        principal: caller.subject(),
+        principal: &ticket,
         expires_ms: expires_ms(options.expires_s),
     };
     let page = match &manifest {
@@ -369,6 +371,7 @@ pub(in super::super) async fn write(
             "request 1 to 64 parts, numbered 1 to 10000, of 1 byte to 5 GiB",
         ));
     }
+    let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
     let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
@@ -376,7 +379,7 @@ pub(in super::super) async fn write(
         backend: &app.backend,
         bucket: &bucket,
         key: &key,
-        principal: caller.subject(),
+        principal: &ticket,
         expires_ms: expires_ms(options.expires_s),
     };
     let mut parts = Vec::with_capacity(usize::from(count));

@@ -9,9 +9,10 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, OFlags, flock};
 use serde_json::{Value, json};
 
 use crate::client::direct::checksum::crc_of_range;
@@ -48,8 +49,19 @@ impl DownloadJournal {
                 .write(true)
                 .create(true)
                 .truncate(false)
+                // Another user can foresee the name, and plant a link to a file of this one.
+                .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
                 .open(path)
-                .map_err(|error| write_failed(path, &error))
+                .map_err(|error| {
+                    if path.is_symlink() {
+                        Failure::new(
+                            format!("{} is a symbolic link", path.display()),
+                            "remove the link: a download keeps its unfinished data under this name",
+                        )
+                    } else {
+                        write_failed(path, &error)
+                    }
+                })
         };
         let file = open(&partial)?;
         if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -58,7 +70,7 @@ impl DownloadJournal {
                 "wait until that process has ended",
             ));
         }
-        output_target::keep_mode(&partial, target);
+        output_target::keep_mode(&file, target);
         let log = open(&log_path)?;
         let head = json!({ "version": 1, "from": from, "dot": dot, "size": size });
         let mut journal = Self {

@@ -1,0 +1,217 @@
+//! Lists and replaces the secrets of the cluster (docs/secrets.md).
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use holdfast_core::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY, TOKEN_KEY};
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+use utoipa::{IntoParams, ToSchema};
+
+use super::buckets::document;
+use super::json::{SortedJson, Success, time};
+use super::keys::{edit_key, new_secret};
+use super::problem_responses::{BadRequest, NoSuchKey, NotThisNode, ReadFaults, WriteFaults};
+use super::{App, By};
+use crate::authentication::{key_secret_name, revocation};
+use crate::link_keys::SHARE_LINKS;
+use crate::problem::{ApiResult, Problem};
+use crate::tickets::LONG_REQUESTS;
+
+/// Each secret of the cluster, and what it is for.
+const SECRETS: &[(&str, &str)] = &[
+    (ROOT_KEY, "the secret of the root access key"),
+    (ADMIN_TOKEN, "operates the cluster over REST and gRPC"),
+    (SHARE_LINKS, "signs share links"),
+    (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
+];
+
+/// The secret in a path.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct SecretPath {
+    /// A name from the list of secrets, or the id of an access key
+    #[param(example = "share-links")]
+    name: String,
+}
+
+/// How to replace a secret
+#[derive(Deserialize, Default, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewSecret {
+    /// The new value of the root key, the admin token or an access key. Default: a random one
+    #[schema(pattern = "^[!-~]{16,128}$")]
+    value: Option<String>,
+}
+
+/// A secret without its value
+#[derive(Serialize, ToSchema)]
+struct SecretSummary {
+    name: String,
+    /// What it is for
+    about: String,
+    /// When it was last replaced. Null: never
+    #[schema(format = DateTime)]
+    replaced: Option<String>,
+}
+
+/// The secrets of the cluster, and the access keys whose secret was replaced
+#[derive(Serialize, ToSchema)]
+pub(super) struct SecretList {
+    status: Success,
+    secrets: Vec<SecretSummary>,
+}
+
+/// A secret after its replacement
+#[derive(Serialize, ToSchema)]
+pub(super) struct SecretReplaced {
+    status: Success,
+    name: String,
+    /// The new value. Null if only the cluster uses it
+    value: Option<String>,
+    /// The access key whose secret it is, if any
+    access_key_id: Option<String>,
+}
+
+/// List secrets
+///
+/// Returns no values. Needs the admin token or the root key.
+#[utoipa::path(
+    get, path = "/v1/secrets", operation_id = "list_secrets", tag = "keys",
+    responses((status = 200, description = "All secrets", body = SecretList), NotThisNode, ReadFaults)
+)]
+pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretList>> {
+    caller.require_operator()?;
+    app.backend.require_node("secrets")?;
+    let replaced = BTreeMap::from_iter(app.backend.client.replacements().await?);
+    let of_cluster = SECRETS.iter().map(|&(name, about)| SecretSummary {
+        name: name.to_owned(),
+        about: about.to_owned(),
+        replaced: replaced.get(name).copied().map(time),
+    });
+    let registry = app.backend.client.registry();
+    let of_keys = registry.access_keys().filter_map(|key| {
+        Some(SecretSummary {
+            replaced: Some(time(*replaced.get(&key_secret_name(&key.id))?)),
+            name: key.id.clone(),
+            about: format!("the secret of the access key {}", key.name),
+        })
+    });
+    Ok(SortedJson(SecretList {
+        status: Success::Success,
+        secrets: of_cluster.chain(of_keys).collect(),
+    }))
+}
+
+/// Replace a secret
+///
+/// Takes some seconds. Every node and gateway then refuses the old value, and the sessions, grants
+/// and links that were made with it. Needs the admin token or the root key.
+#[utoipa::path(
+    post, path = "/v1/secrets/{name}/replace", operation_id = "replace_secret", tag = "keys", params(SecretPath),
+    request_body(content = Option<NewSecret>),
+    responses(
+        (status = 200, description = "Replaced", body = SecretReplaced),
+        BadRequest, NoSuchKey, NotThisNode, WriteFaults,
+    )
+)]
+pub(super) async fn replace(
+    app: App,
+    caller: By,
+    Path(SecretPath { name }): Path<SecretPath>,
+    body: Body,
+) -> ApiResult<SortedJson<SecretReplaced>> {
+    caller.require_operator()?;
+    app.backend.require_node("secrets")?;
+    let verifier = &app.authenticator.verifier;
+    verifier.require_private(&caller.source)?;
+    // A thief could hold the body back until its secret is replaced, and then choose the next one.
+    let ticket = verifier.ticket(caller.subject(), LONG_REQUESTS).await?;
+    let new: NewSecret = document(body).await?;
+    let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
+    let by = caller.ok_or_else(revocation)?.principal;
+    if app.backend.server.view().has_outdated_member() {
+        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
+        return Err(WriteError { state, fault }.into());
+    }
+    // A replacement has several steps. It must not stop halfway when its client goes away.
+    let replacing = tokio::spawn(async move {
+        let replaced = replace_named(app, &name, new).await?;
+        warn!(secret = replaced.name, by, "a secret was replaced");
+        Ok(SortedJson(replaced))
+    });
+    let (state, fault) = (StateChange::Unknown, WriteFault::Overloaded);
+    replacing.await.map_err(|_| unfinished(WriteError { state, fault }))?
+}
+
+async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult<SecretReplaced> {
+    let name = if app.root_key_id.as_deref() == Some(name) {
+        ROOT_KEY
+    } else {
+        name
+    };
+    let (client, secret) = (&app.backend.client, chosen_or_drawn(name, new.value)?);
+    let mut access_key_id = None;
+    let value = match name {
+        ROOT_KEY => {
+            client.replace_root_secret(&secret).await.map_err(unfinished)?;
+            access_key_id.clone_from(&app.root_key_id);
+            Some(secret)
+        }
+        ADMIN_TOKEN => {
+            client.replace_admin_token(&secret).await.map_err(unfinished)?;
+            Some(secret)
+        }
+        SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
+        TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,
+        id => {
+            let key = edit_key(client, id, |key| key.secret.clone_from(&secret)).await?;
+            access_key_id = Some(key.ok_or_else(|| no_such_secret(id))?.id);
+            client.note_replaced(&key_secret_name(id)).await.map_err(unfinished)?;
+            Some(secret)
+        }
+    };
+    Ok(SecretReplaced {
+        status: Success::Success,
+        name: name.to_owned(),
+        value,
+        access_key_id,
+    })
+}
+
+fn chosen_or_drawn(name: &str, chosen: Option<String>) -> ApiResult<String> {
+    let Some(value) = chosen else { return Ok(new_secret()) };
+    if ![ROOT_KEY, ADMIN_TOKEN].contains(&name) && SECRETS.iter().any(|(known, _)| *known == name) {
+        return Err(Problem::bad_request(
+            format!("the cluster draws the value of {name} itself"),
+            "give no value",
+        ));
+    }
+    if !(16..=128).contains(&value.len()) || !value.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Problem::bad_request(
+            "a secret needs 16 to 128 ASCII characters, and no spaces",
+            "make one with `openssl rand -hex 20`, or give no value",
+        ));
+    }
+    Ok(value)
+}
+
+/// A step has failed, and earlier steps may have changed the secret.
+fn unfinished(error: WriteError) -> Problem {
+    Problem {
+        what_to_do: "replace the secret again when a majority of the nodes is up and upgraded",
+        ..Problem::from(error).with_unknown_state()
+    }
+}
+
+fn no_such_secret(name: &str) -> Problem {
+    Problem::new(
+        StatusCode::NOT_FOUND,
+        "no_such_key",
+        format!("{name} is neither a secret nor the id of an access key"),
+        "see `holdfast secret list` and `holdfast key list`",
+    )
+}

@@ -1,0 +1,115 @@
+//! `secret`: lists and replaces the secrets of the cluster.
+
+use std::io::Write;
+
+use clap::Subcommand;
+use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY};
+use holdfast_node::random::random_bytes;
+use holdfast_s3::checksum::hex;
+use serde_json::{Value, json};
+
+use crate::client::connection::RestArgs;
+use crate::client::list::short_date;
+use crate::client::print::{Printer, table};
+use crate::client::rest::{RestClient, list, text};
+use crate::dev::quote;
+use crate::failure::{Changes, Failure};
+use crate::secret_file;
+
+#[derive(Subcommand, Debug)]
+pub enum SecretCommand {
+    /// List the secrets, and when each was last replaced
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Replace a secret, and print the new value. The old one stops working
+    Replace {
+        /// A name from `holdfast secret list`, or the id of an access key
+        name: String,
+        /// File with the new value [default: a random one]
+        #[arg(long = "from-file", value_name = "FILE", value_parser = secret_file::read_argument)]
+        value: Option<String>,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+}
+
+/// Runs `secret …`.
+pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
+    let mut out = Printer::new(json);
+    match command {
+        SecretCommand::List { rest } => {
+            let answer = RestClient::from_args(&rest)?.get(&["secrets"], &[]).await?;
+            let mut rows = table(&["secret", "replaced", "what it is for"]);
+            for secret in list(&answer, "secrets") {
+                let shown = |field| text(secret, field).unwrap_or_default().to_owned();
+                let replaced = text(secret, "replaced").map_or_else(|| "never".to_owned(), short_date);
+                rows.add([shown("name"), replaced, shown("about")]);
+                if json {
+                    out.line("", || secret.clone())?;
+                }
+            }
+            if !json {
+                out.lines(rows, || Value::Null)?;
+            }
+        }
+        SecretCommand::Replace { name, value, rest } => {
+            replace(&RestClient::from_args(&rest)?, &name, value, &mut out).await?;
+        }
+    }
+    out.finish()
+}
+
+async fn replace(rest: &RestClient, name: &str, value: Option<String>, out: &mut Printer) -> Result<(), Failure> {
+    // The operator's own secrets are drawn here, so that a lost answer cannot lock the operator out.
+    let is_drawn = value.is_none() && [ROOT_KEY, ADMIN_TOKEN].contains(&name);
+    let is_chosen = value.is_some();
+    let value = value.or_else(|| is_drawn.then(|| hex(&random_bytes::<20>())));
+    match rest
+        .post(&["secrets", name, "replace"], json!({ "value": value }))
+        .await
+    {
+        Ok(mut answer) => {
+            // A secret from a file must not end up in the log of a script.
+            if is_chosen && let Some(value) = answer.get_mut("value") {
+                value.take();
+            }
+            print(&answer, out)?;
+            if !out.is_json() {
+                let _ = writeln!(std::io::stderr(), "Replaced {name}.");
+            }
+            Ok(())
+        }
+        Err(failure) if is_drawn && failure.changes == Changes::Unknown => {
+            print(&json!({ "status": "unknown", "name": name, "value": value }), out)?;
+            let advice = format!(
+                "keep both the old value and the printed one, for either may hold; {}",
+                failure.advice
+            );
+            Err(failure.with_advice(advice))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Prints what clients read from their environment as lines for a shell.
+fn print(answer: &Value, out: &mut Printer) -> Result<(), Failure> {
+    let export = |variable: &str, value: &str| format!("export {variable}={}", quote(value));
+    let lines = match (
+        text(answer, "name"),
+        text(answer, "access_key_id"),
+        text(answer, "value"),
+    ) {
+        (_, Some(id), Some(value)) => {
+            [export("AWS_ACCESS_KEY_ID", id), export("AWS_SECRET_ACCESS_KEY", value)].join("\n")
+        }
+        (Some(ADMIN_TOKEN), _, Some(value)) => export("HOLDFAST_ADMIN_TOKEN", value),
+        (.., value) => value.unwrap_or_default().to_owned(),
+    };
+    if out.is_json() || !lines.is_empty() {
+        out.lines(lines, || answer.clone())?;
+    }
+    out.flush()
+}

@@ -1,0 +1,36 @@
+//! Takes secrets from the files that the settings name.
+
+use crate::config::NodeSettings;
+use crate::failure::Failure;
+use crate::secret_file;
+
+impl NodeSettings {
+    /// Puts the content of each `…_file` in the place of its secret, and warns of open files. Call it
+    /// once: a pipe cannot be read again.
+    pub fn read_secret_files(mut self, warnings: &mut Vec<String>) -> Result<Self, Failure> {
+        for (secret, file) in [
+            (&mut self.admin_token, &self.admin_token_file),
+            (&mut self.root_secret_key, &self.root_secret_key_file),
+            (&mut self.first_secret_key, &self.first_secret_key_file),
+        ] {
+            let Some(path) = file else { continue };
+            *secret = Some(secret_file::read(path)?);
+            warnings.extend(secret_file::open_to_others(path));
+        }
+        let read_later = [&self.token_file, &self.cluster_secret_file, &self.tls_key];
+        warnings.extend(
+            read_later
+                .into_iter()
+                .flatten()
+                .filter_map(|path| secret_file::open_to_others(path)),
+        );
+        Ok(self)
+    }
+
+    pub const fn has_secret(&self) -> bool {
+        self.admin_token.is_some()
+            || self.root_secret_key.is_some()
+            || self.first_secret_key.is_some()
+            || self.token.is_some()
+    }
+}
