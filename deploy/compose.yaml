@@ -5,7 +5,7 @@
 #
 # Keys and endpoints for a shell on this machine:
 #
-#   docker-compose -f deploy/compose.yaml exec -T holdfast-1 /holdfast env > holdfast.env
+#   (umask 077; docker-compose -f deploy/compose.yaml exec -T holdfast-1 /holdfast env > holdfast.env)
 #   . ./holdfast.env
 #
 # Commands inside a container need neither:

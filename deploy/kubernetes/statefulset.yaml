@@ -49,6 +49,8 @@ spec:
         - name: secret
           secret:
             secretName: holdfast
+            # Mode 0440: the pod reads it by its fsGroup.
+            defaultMode: 288
             items: [{ key: cluster-secret, path: cluster-secret }]
       containers:
         - name: holdfast
@@ -62,6 +64,8 @@ spec:
             - { name: HOLDFAST_NAME, value: "$(POD_NAME)" }
             # "::" in a cluster that has only IPv6.
             - { name: HOLDFAST_BIND, value: "0.0.0.0" }
+            # "true" accepts the admin token and sign-ins over plain HTTP, as behind an ingress.
+            - { name: HOLDFAST_SECRETS_WITHOUT_TLS, value: "false" }
             # A pod that is told to stop serves for this long, so it needs no preStop hook. The
             # readiness probe notices within 10 s; the rest is for proxies to learn of it.
             - { name: HOLDFAST_SHUTDOWN_DELAY_S, value: "15" }

@@ -344,6 +344,14 @@ def _(op: str, name: str) -> None:
     assert call(op, position="8" * 16, bucket=None).status_code == 400
 
 
+@probe("replace_secret", "name .value")
+def _(op: str, name: str) -> None:
+    key, value = ok("create_key")["access_key_id"], "a-secret-that-was-chosen"
+    ok(op, {"name": key, ".value": value})
+    credentials = {"access_key_id": key, "secret_access_key": value}
+    assert requests.post(f"{REST_ENDPOINTS[0]}/console/session", json=credentials, headers={"holdfast-console": "1"}).ok
+
+
 probe.check_complete()
 
 with check("every route refuses the parameters of all other routes"):

@@ -252,6 +252,7 @@ def every_s3_operation(door: S3, at: Target) -> Iterator[tuple[str, Answer]]:
 
 def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
     values = {"bucket": at.bucket, "key": at.key, "upload": at.upload, "part": 1, "part_bytes": 9, "member": "node-1", "id": door.key.id}
+    values["name"] = "share-links"
     bodies = {
         "post /v1/buckets": {"name": at.bucket},
         "post /v1/keys": {"name": "mine"},

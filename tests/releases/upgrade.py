@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
+from urllib.parse import urlsplit
 
 sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "systems")]
 
@@ -112,7 +113,7 @@ def conditions_work(index: int) -> None:
 
 def policies_are_refused(upgraded: int) -> None:
     for api in APIS[:upgraded]:
-        for request in (("POST", "/v1/keys", READER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC)):
+        for request in (("POST", "/v1/keys", READER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC), ("POST", "/v1/secrets/root-key/replace")):
             status, _, body = api.ask(*request)
             assert status == 503 and b"needs_upgrade" in body, (status, body)
 
@@ -124,6 +125,15 @@ def policies_hold(upgraded: int) -> None:
     for index, url in enumerate(URLS):
         get, put = (Client(url, BUCKET).send_signed(method, f"/{BUCKET}/old/0/small", signer=signer).status for method in ("GET", "PUT"))
         assert (get, put) == (200, 403) if index < upgraded else put >= 400, (url, get, put)
+
+
+def commands_and_links_work(upgraded: int) -> None:
+    for url in [*harness.REST_ENDPOINTS, GATEWAY.rest]:
+        harness.run(nodes.BINARY, "key", "list", "--rest-endpoint", url)
+    link = urlsplit(APIS[0].json("POST", f"/v1/buckets/{BUCKET}/share/old/0/small")["url"])
+    # An old gateway cannot verify the links of an upgraded cluster.
+    for url in URLS[:NODES] if upgraded == NODES else URLS:
+        Client(url, BUCKET).send("GET", f"{link.path}?{link.query}", {"host": link.netloc}).expect("200")
 
 
 def upgrade(index: int) -> None:
@@ -144,6 +154,8 @@ def check_stage(upgraded: int) -> None:
     for what, change in (("buckets", change_buckets), ("keys", change_keys)):
         with check(f"{stage}: {what} are made and deleted through every endpoint"), ThreadPoolExecutor() as makers:
             list(makers.map(change, range(len(URLS))))
+    with check(f"{stage}: the new command line and share links work"):
+        commands_and_links_work(upgraded)
     if upgraded < NODES:
         with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
             conditions_are_refused(upgraded)
