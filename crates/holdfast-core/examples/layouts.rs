@@ -1,0 +1,77 @@
+//! Prints balance, movement and computing time of a change of members, as a Markdown table:
+//! `cargo run --release -p holdfast-core --example layouts`.
+//!
+//! A cluster of equal nodes has 1,024 partitions with three homes each. One node joins, and then
+//! another one leaves. *Fullest* is the load of the fullest node after that, against the mean; zones
+//! of unequal size raise it. *Least* is the load of the node that joins or leaves. *Time* is that of
+//! the slower change.
+#![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
+
+use std::time::{Duration, Instant};
+
+use holdfast_core::ids::{NodeId, Partition};
+use holdfast_core::layout::rebalance::rebalance;
+use holdfast_core::layout::{Layout, Member};
+
+const PARTITION_BITS: u8 = 10;
+const N: usize = 3;
+
+type Lists = Vec<Vec<NodeId>>;
+
+fn main() {
+    println!("| nodes | zones | fullest / mean | join: moved / least | leave: moved / least | time, ms |");
+    println!("|--:|--:|--:|--:|--:|--:|");
+    for nodes in [3, 5, 20, 100, 255, 1_000] {
+        for zones in [1, 2, 3, 5].into_iter().filter(|zones| *zones <= nodes) {
+            print_row(nodes, zones);
+        }
+    }
+}
+
+fn print_row(nodes: usize, zones: usize) {
+    let member = |index: usize| Member {
+        id: NodeId(index as u64),
+        name: format!("node-{index}"),
+        zone: format!("zone-{}", index % zones),
+        host: format!("host-{index}"),
+        capacity_bytes: 1 << 40,
+    };
+    let mut members: Vec<Member> = (0..nodes).map(member).collect();
+    let layout = Layout::new(members.clone(), PARTITION_BITS);
+    let list = |partition| layout.preference_list(Partition(partition)).collect();
+    let founded: Lists = (0..1 << PARTITION_BITS).map(list).collect();
+
+    members.push(member(nodes));
+    let (grown, join_time) = timed(&founded, &members);
+    let left = members.remove(nodes % zones);
+    let (shrunk, leave_time) = timed(&grown, &members);
+
+    let fullest = members.iter().map(|member| load(&shrunk, member)).max().unwrap_or(0);
+    println!(
+        "| {nodes} | {zones} | {:.2} | {} / {} | {} / {} | {} |",
+        (fullest * nodes) as f64 / (N * shrunk.len()) as f64,
+        moved(&founded, &grown),
+        load(&grown, &member(nodes)),
+        moved(&grown, &shrunk),
+        load(&grown, &left),
+        join_time.max(leave_time).as_millis(),
+    );
+}
+
+fn timed(old: &Lists, members: &[Member]) -> (Lists, Duration) {
+    let begun = Instant::now();
+    (rebalance(old, members), begun.elapsed())
+}
+
+/// Of how many partitions a member is a home.
+fn load(lists: &Lists, member: &Member) -> usize {
+    lists.iter().filter(|list| list[..N].contains(&member.id)).count()
+}
+
+/// How many homes are new.
+fn moved(old: &Lists, new: &Lists) -> usize {
+    let pairs = old.iter().zip(new);
+    pairs
+        .map(|(old, new)| new[..N].iter().filter(|id| !old[..N].contains(id)).count())
+        .sum()
+}
