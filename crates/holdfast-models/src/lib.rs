@@ -10,13 +10,16 @@
 //! | [`lives`] | D2, H1, H3, Q1 | which writes may a version vector claim to cover? |
 //! | [`gc_barrier`] | G1, G2, G3 | when may a tombstone be removed? |
 //! | [`rounds`] | C1, C3, C5, C6, C8 | has a race one winner, and a request one answer? |
+//! | [`joint`] | L2 to L5, S2 | does a change of members keep every write? |
 //!
 //! The tests take half a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
-//! **Weak**: one key, at most three writes, fixed homes. Clocks are only ordered.
+//! **Weak**: one key, at most three writes, fixed homes except in [`joint`]. Clocks are only
+//! ordered.
 
 pub mod gc_barrier;
 pub mod in_flight;
+pub mod joint;
 pub mod lives;
 pub mod record;
 pub mod rounds;

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
+use holdfast_models::joint::{Joint, JointScope};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
 use holdfast_models::rounds::Write::{CreateP, CreateQ, Delete};
 use holdfast_models::rounds::{Loss, RoundsModel, RoundsScope};
@@ -40,6 +41,9 @@ fn main() -> ExitCode {
     }
     for (name, scope) in rounds_scopes() {
         kept &= !is_selected(name) || is_kept(name, &RoundsModel { scope, planted: None });
+    }
+    for (name, scope) in joint_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &Joint { scope, planted: None });
     }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -102,6 +106,29 @@ fn barrier_scopes() -> Vec<(&'static str, BarrierScope)> {
         ("gc barrier, second write", second_write),
         ("gc barrier, two collectors", two_collectors),
         ("gc barrier, three homes", three_homes),
+    ]
+}
+
+fn joint_scopes() -> Vec<(&'static str, JointScope)> {
+    let three_to = |goals| JointScope::change(0b111, goals);
+    let two_to = |goals| JointScope::change(0b11, goals);
+    let bystander = JointScope {
+        bystanders: 0b1000,
+        ..two_to(&[0b101])
+    };
+    vec![
+        ("joint, one of three replaced, lost disk", three_to(&[0b1011]).losing(1)),
+        ("joint, two of three replaced", three_to(&[0b11001])),
+        ("joint, three to two, lost disk", three_to(&[0b11]).losing(1)),
+        ("joint, a voter that is no home, lost disk", bystander.losing(1)),
+        (
+            "joint, two changes, lost disk",
+            two_to(&[0b101, 0b11]).until(4).losing(1),
+        ),
+        (
+            "joint, two ballots, two lost disks",
+            three_to(&[0b11, 0b101]).contested().losing(2),
+        ),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Every state of small models: the rules keep their promises, and each planted fault breaks one.
 
 mod gc_barrier;
+mod joint;
 mod lives;
 mod rounds;
 mod search;
