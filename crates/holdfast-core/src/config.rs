@@ -14,6 +14,7 @@ use crate::planted::Planted;
 pub struct NodeConfig {
     pub cluster: ClusterId,
     pub node: NodeId,
+    /// The layout in which this node began. A newer one on its disk replaces it.
     pub layout: Arc<Layout>,
     /// Drawn by the runtime for every start. Names the run, and the actor if the data directory has
     /// none yet (rule S1).

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use crate::chord::lookup::LookupResult;
 use crate::event::ClusterEvent;
 use crate::ids::NodeId;
+use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::message::Envelope;
 use crate::registry::Registry;
 use crate::request::Answer;
@@ -27,6 +28,10 @@ pub enum Effect {
     Found(ClientToken, LookupResult),
     /// Buckets or access keys changed.
     RegistryChanged(Arc<Registry>),
+    /// This node has adopted a layout. If it is no member of it, stop the node for good (rule G4).
+    LayoutChanged(Arc<Layout>),
+    /// Tell an operator what became of a change of the layout.
+    LayoutAnswer(ClientToken, Result<LayoutStamp, LayoutRefusal>),
     /// Report an event.
     Event(ClusterEvent),
     /// The disk holds an old copy (rule S1). Stop this node, put its data aside for an operator,

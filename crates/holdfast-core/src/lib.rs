@@ -28,6 +28,8 @@ pub mod fingerprint;
 pub mod garbage;
 pub mod ids;
 pub mod layout;
+mod layout_change;
+pub mod layout_message;
 pub mod member;
 pub mod place;
 pub mod planted;

@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::fingerprint::{Digest, Fingerprint};
 use crate::garbage::{GcReply, GcRequest};
 use crate::ids::{BucketId, ChunkId, ClusterId, Dot, NodeId, Partition, Position, RequestId, Tick};
+use crate::layout_message::{LayoutReply, LayoutRequest};
 use crate::place::Place;
 use crate::record::Record;
 use crate::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
@@ -241,14 +242,44 @@ pub enum Message {
         op: OpId,
         result: Result<RoundReply, Refusal>,
     },
+    /// A step in a change of the layout (rules L2 to L5).
+    Layout { op: OpId, ask: Box<LayoutRequest> },
+    /// The answer.
+    LayoutReply {
+        op: OpId,
+        result: Result<LayoutReply, Refusal>,
+    },
 }
 
 impl Message {
+    /// Whether the message is a request that takes its receiver for a home, a stand-in or a voter (rule
+    /// L4). A forwarded request does not, because its receiver coordinates it in its own layout.
+    pub(crate) const fn needs_same_layout(&self) -> bool {
+        matches!(
+            self,
+            Self::Write(_)
+                | Self::Read { .. }
+                | Self::WriteChunk { .. }
+                | Self::List { .. }
+                | Self::WriteMultipart { .. }
+                | Self::ReadMultipart { .. }
+                | Self::Count { .. }
+                | Self::Compare { .. }
+                | Self::Announce { .. }
+                | Self::GcRequest { .. }
+                | Self::Round { .. }
+                | Self::Layout { .. }
+        )
+    }
+
     /// Whether the message carries records or rows that its receiver may write. Such a message
     /// expires (rule G2). A forwarded write does not, because the receiver asks for a lease first
     /// (rule D7).
     #[must_use]
-    pub(crate) const fn carries_records(&self) -> bool {
+    pub(crate) fn carries_records(&self) -> bool {
+        if let Self::Layout { ask, .. } = self {
+            return matches!(**ask, LayoutRequest::Merge(_));
+        }
         matches!(
             self,
             Self::Write(_)

@@ -86,6 +86,13 @@ pub(crate) trait Operation<L: Layer>: Send {
     /// See [`OperationEvent::PeerDown`].
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress;
 
+    /// This node has adopted another layout. An operation that counts answers of homes must ask
+    /// again under a new id (rule L4). `None`: it goes on waiting as before.
+    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
+        let _ = step;
+        None
+    }
+
     /// See [`OperationEvent::OwnSynced`].
     fn own_synced(&mut self, step: &mut L::Step<'_>) -> Progress {
         self.timer(step)

@@ -92,6 +92,28 @@ pub enum Planted {
     ReceiptsIgnored,
     /// B5: homes take objects for a bucket that is being deleted.
     ClosedBucketTakesWrites,
+    /// L2: a member votes for a layout although it has lost its disk.
+    LostDiskChoosesLayout,
+    /// L3: a request in a joint layout needs only the new homes.
+    OneQuorumWhenJoint,
+    /// L3: a layout is settled before the new homes are filled.
+    SettledBeforeFilled,
+    /// L3: what a home has copied in an earlier change counts in this one.
+    FillKeptAcrossLayouts,
+    /// L4: a home serves a request of an older layout.
+    OlderStampTaken,
+    /// L4: a coordinator goes on with the homes of the layout in which it began.
+    CoordinatorKeepsOldHomes,
+    /// L5: new homes copy no registers.
+    RegistersNotMoved,
+    /// L5: a former home drops what the present homes have not confirmed.
+    DroppedUnconfirmed,
+    /// H2: hints stay owed to the homes of an older layout.
+    HintsNotRedirected,
+    /// S2: a lost disk is trusted again while the next layout is being chosen.
+    LostDiskIgnoresChoice,
+    /// G3: tombstones are collected while former homes still hold rows.
+    CollectedBesideFormerHomes,
 }
 
 impl Planted {

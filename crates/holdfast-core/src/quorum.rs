@@ -1,7 +1,8 @@
 //! Counts answers: are there enough, or can there not be any more? Pure arithmetic, after the put
 //! and get cores of Riak.
 //!
-//! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1).
+//! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1). In a
+//! joint layout it counts the old and the new homes apart, and tells of the set that lags (rule L3).
 
 use alloc::vec::Vec;
 
@@ -28,6 +29,12 @@ pub enum Vote {
     Down,
 }
 
+impl Vote {
+    const fn may_be_yes(self) -> bool {
+        matches!(self, Self::Yes | Self::Asked | Self::Spare)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuorumState {
     Pending,
@@ -41,6 +48,8 @@ pub enum QuorumState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Seat {
     home: NodeId,
+    /// Whether the home belongs to the old set, and to the new one.
+    sets: [bool; 2],
     vote: Vote,
     stand_in: Option<(NodeId, Vote)>,
 }
@@ -62,7 +71,8 @@ impl Seat {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tally {
     seats: Vec<Seat>,
-    needed: usize,
+    /// Of the old set and of the new one. A settled layout needs none of the second.
+    needed: [usize; 2],
     /// A node that must answer *yes*: for writes, the coordinator itself (rule Q1).
     required: Option<NodeId>,
     /// A planted fault: a home and its stand-in count twice.
@@ -78,15 +88,34 @@ impl Tally {
             .map(|home| Seat {
                 home,
                 vote: Vote::Spare,
+                sets: [true, false],
                 stand_in: None,
             })
             .collect();
-        let needed = needed.clamp(1, seats.len().max(1));
+        let needed = [needed.clamp(1, seats.len().max(1)), 0];
         Self {
             seats,
             needed,
             required: None,
             counts_twice: false,
+        }
+    }
+
+    /// Needs so many answers of each of two sets. Homes in neither set are asked, and do not count.
+    pub(crate) fn joint(homes: impl IntoIterator<Item = NodeId>, sets: [(&[NodeId], usize); 2]) -> Self {
+        let mut tally = Self::new(homes, 1);
+        tally.needed = sets.map(|(set, needed)| needed.max(1).min(set.len()));
+        for seat in &mut tally.seats {
+            seat.sets = sets.map(|(set, _)| set.contains(&seat.home));
+        }
+        tally
+    }
+
+    /// The same count, if each set must give at least so many answers, or all that it has.
+    pub(crate) fn needing(&self, answers: usize) -> Self {
+        Self {
+            needed: [0, 1].map(|set| self.needed[set].max(answers.min(self.seats_of(set).count()))),
+            ..self.clone()
         }
     }
 
@@ -107,16 +136,16 @@ impl Tally {
     /// The same homes, without their answers.
     #[must_use]
     pub fn anew(&self) -> Self {
-        Self {
-            required: self.required,
-            counts_twice: self.counts_twice,
-            ..Self::new(self.homes(), self.needed)
+        let mut tally = self.clone();
+        for seat in &mut tally.seats {
+            (seat.vote, seat.stand_in) = (Vote::Spare, None);
         }
+        tally
     }
 
     #[must_use]
-    pub const fn needed(&self) -> usize {
-        self.needed
+    pub fn needed(&self) -> usize {
+        self.needed[0].max(self.needed[1])
     }
 
     /// Notes the answer of a home or a stand-in. A *yes* or *no* is final. Other nodes are ignored.
@@ -198,11 +227,53 @@ impl Tally {
         self.seats.iter().map(|seat| seat.home)
     }
 
-    /// Different nodes that fill seats, if votes like this one count.
+    fn seats_of(&self, set: usize) -> impl Iterator<Item = &Seat> {
+        self.seats.iter().filter(move |seat| seat.sets[set])
+    }
+
+    /// Whether `is_short` holds for a set of this home.
+    fn any_set_of(&self, home: NodeId, is_short: impl Fn(usize) -> bool) -> bool {
+        (0..2).any(|set| self.seats_of(set).any(|seat| seat.home == home) && is_short(set))
+    }
+
+    /// Whether a read must ask this home to have enough answers on their way, and `beyond` more.
+    pub(crate) fn wants(&self, home: NodeId, beyond: usize) -> bool {
+        self.any_set_of(home, |set| {
+            self.seats_of(set)
+                .filter(|seat| matches!(seat.vote, Vote::Yes | Vote::Asked))
+                .count()
+                < self.needed[set] + beyond
+        })
+    }
+
+    /// Whether too few are left in a set of this home.
+    pub(crate) fn wants_stand_in(&self, home: NodeId) -> bool {
+        self.any_set_of(home, |set| self.filled_in(set, Vote::may_be_yes) < self.needed[set])
+    }
+
+    /// Whether the quorum is met without stand-ins.
+    pub(crate) fn is_met_by_homes(&self) -> bool {
+        (0..2).all(|set| self.seats_of(set).filter(|seat| seat.vote == Vote::Yes).count() >= self.needed[set])
+    }
+
+    /// Whether a home of each set has this vote. New homes alone may not be filled yet.
+    pub(crate) fn has_home_with(&self, vote: Vote) -> bool {
+        (0..2).all(|set| self.needed[set] == 0 || self.seats_of(set).any(|seat| seat.vote == vote))
+    }
+
+    /// [`Self::needed`], less what the set that lags is short of.
     fn filled(&self, counts: impl Fn(Vote) -> bool) -> usize {
-        let by: Vec<NodeId> = self.seats.iter().filter_map(|seat| seat.filled_by(&counts)).collect();
+        let sets = (0..2).filter(|set| self.needed[*set] > 0);
+        sets.map(|set| self.filled_in(set, &counts) + self.needed() - self.needed[set])
+            .min()
+            .unwrap_or(0)
+    }
+
+    /// Different nodes that fill the seats of a set, if votes like this one count.
+    fn filled_in(&self, set: usize, counts: impl Fn(Vote) -> bool) -> usize {
+        let by: Vec<NodeId> = self.seats_of(set).filter_map(|seat| seat.filled_by(&counts)).collect();
         if self.counts_twice {
-            let stand_ins = self.seats.iter().filter_map(|seat| seat.stand_in);
+            let stand_ins = self.seats_of(set).filter_map(|seat| seat.stand_in);
             return by.len()
                 + stand_ins
                     .filter(|(node, vote)| counts(*vote) && !by.contains(node))
@@ -223,16 +294,16 @@ impl Tally {
     /// Answers that exist or may still come.
     #[must_use]
     pub fn possible(&self) -> usize {
-        self.filled(|vote| matches!(vote, Vote::Yes | Vote::Asked | Vote::Spare))
+        self.filled(Vote::may_be_yes)
     }
 
     #[must_use]
     pub fn verdict(&self) -> QuorumState {
         let required = self.required.and_then(|node| self.get(node)).unwrap_or(Vote::Yes);
-        if self.yes() >= self.needed && required == Vote::Yes {
+        if self.yes() >= self.needed() && required == Vote::Yes {
             return QuorumState::Met;
         }
-        if self.possible() < self.needed || matches!(required, Vote::No | Vote::Down) {
+        if self.possible() < self.needed() || matches!(required, Vote::No | Vote::Down) {
             QuorumState::Unreachable
         } else {
             QuorumState::Pending

@@ -10,6 +10,7 @@ use alloc::sync::Arc;
 
 use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState};
 use crate::ids::{BucketId, SYSTEM_BUCKET};
+use crate::layout::{N_ALL, QuorumsInUse};
 
 /// All buckets and access keys that this node knows, deleted ones included.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -185,6 +186,15 @@ impl Registry {
     #[must_use]
     pub fn is_past(&self, id: BucketId) -> bool {
         !self.names.contains_key(&id) && self.past_buckets().contains(&id)
+    }
+
+    /// The N and W of all buckets, and of the registry itself.
+    #[must_use]
+    pub fn quorums(&self) -> QuorumsInUse {
+        self.buckets()
+            .map(|bucket| (bucket.settings.n, bucket.settings.w))
+            .chain([(N_ALL, N_ALL)])
+            .collect()
     }
 
     pub fn buckets(&self) -> impl Iterator<Item = &Arc<Bucket>> {

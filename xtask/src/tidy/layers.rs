@@ -60,6 +60,7 @@ const LAYERS: Layers = Layers {
             "wire",
             &[
                 "effect",
+                "layout_message",
                 "message",
                 "operation",
                 "registry_change",
@@ -73,6 +74,7 @@ const LAYERS: Layers = Layers {
         ("garbage collection", &["gc"]),
         ("anti-entropy", &["anti_entropy"]),
         ("coordinators", &["coordinators"]),
+        ("layout changes", &["layout_change"]),
         ("node", &["node"]),
     ],
     beside: &[("gateway", "coordinators")],

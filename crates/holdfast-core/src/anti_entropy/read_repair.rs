@@ -15,6 +15,7 @@ use crate::anti_entropy::repair_progress::KeyRepairOutcome;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::event::ClusterEvent;
 use crate::ids::{Dot, NodeId};
+use crate::layout::MemberRole;
 use crate::message::{Message, OpId, ReadResult, RecordCopy, Refusal, repair_write};
 use crate::operation::{Operation, Progress};
 use crate::place::Place;
@@ -159,11 +160,20 @@ impl ReadRepairOp {
         }
     }
 
+    /// How many other homes have a say. One that is gone for good is not waited for.
+    fn other_homes(&self, step: &AntiEntropyStep<'_>) -> usize {
+        let is_awaited = |home| step.is_up(home) || step.layout().role(home) != Some(MemberRole::Gone);
+        step.layout()
+            .homes(self.place.partition, self.n)
+            .filter(|home| *home != step.me() && is_awaited(*home))
+            .count()
+    }
+
     /// Replaces this node's damaged copy, and returns whether it did. All other homes must have
     /// been read before (rule D2). Nothing can be had from homes whose copies are damaged, too,
     /// however long this node waits. Then the other homes must do, and an event reports it.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
-        let others = step.layout().homes_count(self.n).saturating_sub(1);
+        let others = self.other_homes(step);
         let is_known = self.answered > 0 && self.answered + self.damaged.len() >= others;
         if !is_known || step.write_over_damage(&self.place, copy).is_err() {
             return false;
@@ -185,8 +195,7 @@ impl ReadRepairOp {
             (false, false) => KeyRepairOutcome::Equal,
         };
         step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
-        let homes = step.layout().homes(self.place.partition, self.n);
-        let others = homes.filter(|home| *home != step.me()).count();
+        let others = self.other_homes(step);
         if ended != KeyRepairOutcome::Failed && self.answered >= others {
             step.end_hint_repair(&self.place);
         }
@@ -300,6 +309,11 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         self.is_partial = true;
         self.deadline_us = step.now.after_ms(REPLY_WAIT_MS);
         self.write_merged(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
+        self.is_partial = true;
+        Some(self.finish(step))
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {

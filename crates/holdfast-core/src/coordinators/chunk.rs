@@ -7,12 +7,14 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::bucket::BucketSettings;
 use crate::coordinators::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::coordinators::{
     CoordinatorLayer, CoordinatorStep, Origin, read_fault, timed_out_read, timed_out_write, unavailable_write,
     unchanged, write_fault,
 };
 use crate::ids::{ChunkId, NodeId, Partition};
+use crate::layout::LayoutStamp;
 use crate::message::{Message, OpId, Refusal};
 use crate::operation::{Operation, Progress};
 use crate::place::{chunk_position, partition_of};
@@ -52,7 +54,7 @@ pub(crate) struct WriteChunkOp {
     origin: Origin,
     header: ChunkHeader,
     body: Bytes,
-    sloppy: bool,
+    settings: BucketSettings,
     tally: Tally,
     stand_ins: StandIns,
     /// The batch with this node's hint for the chunk, if this node is a stand-in.
@@ -68,7 +70,6 @@ pub(crate) struct WriteChunkOp {
 impl WriteChunkOp {
     pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, write: WriteChunk) -> Self {
         let partition = partition_of(chunk_position(write.id), step.layout().partition_bits());
-        let homes: Vec<NodeId> = step.layout().homes(partition, write.settings.n).collect();
         let header = ChunkHeader {
             id: write.id,
             partition,
@@ -81,12 +82,12 @@ impl WriteChunkOp {
             origin,
             header,
             body: write.body,
-            sloppy: write.settings.sloppy,
+            settings: write.settings,
             stand_ins: StandIns::default(),
             owed: WriteSeq(0),
             begun_us: step.now.mono_us,
             resend_us: step.now.after_ms(RESEND_MS),
-            tally: Tally::new(homes, usize::from(write.settings.w)),
+            tally: step.tally(partition, &write.settings, write.settings.w),
             deadline_us: step.now.after_ms(u64::from(deadline_ms)),
             answered: false,
             refusal: None,
@@ -118,7 +119,7 @@ impl WriteChunkOp {
 
     /// Sends the chunk to stand-ins for homes with this vote that have none yet.
     fn ask_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, instead_of: Vote) {
-        if !self.sloppy {
+        if !self.settings.sloppy {
             return;
         }
         let vacant = self.tally.vacant(instead_of);
@@ -128,7 +129,7 @@ impl WriteChunkOp {
     /// Sends the chunk to stand-ins for unresponsive homes, if the write would have to wait for
     /// those.
     fn replace_unresponsive(&mut self, step: &mut CoordinatorStep<'_>) {
-        if self.sloppy && !self.answered {
+        if self.settings.sloppy && !self.answered {
             let unresponsive = unresponsive_and_needed(step, &self.tally);
             self.seat_stand_ins(step, &unresponsive);
         }
@@ -265,6 +266,12 @@ impl Operation<CoordinatorLayer> for WriteChunkOp {
         self.next_wake(step)
     }
 
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        (self.id, self.stand_ins) = (step.new_op(), StandIns::default());
+        self.tally = step.tally(self.header.partition, &self.settings, self.settings.w);
+        Some(self.start(step))
+    }
+
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
         self.tally.set(node, Vote::Down);
         self.ask_stand_ins(step, Vote::Down);
@@ -283,6 +290,8 @@ pub(crate) struct ReadChunkOp {
     length: u32,
     /// Nodes not asked yet, best last.
     candidates: Vec<NodeId>,
+    /// The chunk may move to a node that has just answered, so all are asked a second time.
+    may_have_moved: bool,
     asked: Vec<NodeId>,
     /// Nodes that are down or were lost. Each of them may have the chunk.
     away: Vec<NodeId>,
@@ -296,12 +305,6 @@ pub(crate) struct ReadChunkOp {
 impl ReadChunkOp {
     pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, read: &ReadChunk) -> Self {
         let partition = partition_of(chunk_position(read.id), step.layout().partition_bits());
-        let me = step.me();
-        let mut candidates: Vec<NodeId> = step.layout().preference_list(partition).collect();
-        // The sort is stable: this node's own disk comes first, then the preference list, with
-        // unresponsive nodes at its end.
-        candidates.sort_by_key(|node| (*node != me, step.is_unresponsive(*node)));
-        candidates.reverse();
         Self {
             id: step.new_op(),
             origin,
@@ -309,7 +312,8 @@ impl ReadChunkOp {
             chunk: read.id,
             from: read.from,
             length: read.length,
-            candidates,
+            candidates: Self::candidates(step, partition),
+            may_have_moved: step.layout().stamp() != LayoutStamp::FOUNDING,
             asked: Vec::new(),
             away: Vec::new(),
             refusal: None,
@@ -321,6 +325,15 @@ impl ReadChunkOp {
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
         Progress::Until(step.now.after_ms(HEDGE_MS << self.hedges.min(8)).min(self.deadline_us))
+    }
+
+    fn candidates(step: &CoordinatorStep<'_>, partition: Partition) -> Vec<NodeId> {
+        let mut candidates: Vec<NodeId> = step.layout().preference_list(partition).collect();
+        // The sort is stable: this node's own disk comes first, then the preference list, with
+        // unresponsive nodes at its end.
+        candidates.sort_by_key(|node| (*node != step.me(), step.is_unresponsive(*node)));
+        candidates.reverse();
+        candidates
     }
 
     fn ask_next(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
@@ -348,6 +361,10 @@ impl ReadChunkOp {
         }
         if !self.asked.is_empty() {
             return Progress::Until(self.deadline_us);
+        }
+        if core::mem::take(&mut self.may_have_moved) {
+            (self.candidates, self.away) = (Self::candidates(step, self.partition), Vec::new());
+            return self.ask_next(step);
         }
         // A node without the chunk says nothing about the nodes that could not be asked.
         let is_known = self.away.is_empty() || self.refusal.is_some_and(|refusal| refusal != Refusal::Absent);
@@ -413,6 +430,11 @@ impl Operation<CoordinatorLayer> for ReadChunkOp {
         step.note_unanswered(&self.asked, self.begun_us);
         self.hedges += 1;
         self.ask_next(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        self.may_have_moved = true;
+        Some(self.next_wake(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

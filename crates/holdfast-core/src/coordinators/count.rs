@@ -65,7 +65,9 @@ impl CountOp {
         let mut questions: BTreeMap<NodeId, Vec<Partition>> = BTreeMap::new();
         for partition in core::mem::take(&mut self.partitions) {
             let mut homes: Vec<NodeId> = step.layout().homes(partition, self.settings.n).collect();
-            homes.sort_by_key(|home| *home != me);
+            // A new home may not be filled yet.
+            let old = step.layout().old_list(partition, self.settings.n);
+            homes.sort_by_key(|home| (!old.contains(home), *home != me));
             let home = homes
                 .into_iter()
                 .find(|home| step.is_up(*home) && !self.avoid.contains(home));
@@ -151,6 +153,10 @@ impl Operation<CoordinatorLayer> for CountOp {
             Some(slow) => self.give_up_on(step, slow),
             None => self.judge(step),
         }
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        Some(self.ask(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

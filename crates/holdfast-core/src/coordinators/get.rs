@@ -68,14 +68,15 @@ pub(crate) struct GetOp {
 impl GetOp {
     pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) -> Self {
         let place = step.place(&get.settings, &get.key);
-        let homes: Vec<NodeId> = step.layout().homes(place.partition, get.settings.n).collect();
+        let r = get.r.unwrap_or(get.settings.r);
+        let tally = step.tally(place.partition, &get.settings, r);
         Self {
             id: step.new_op(),
             origin,
             place,
-            settings: get.settings,
+            settings: BucketSettings { r, ..get.settings },
             wanted: get.bodies,
-            tally: Tally::new(homes, usize::from(get.r.unwrap_or(get.settings.r))),
+            tally,
             stand_ins: StandIns::default(),
             holders: HintHolders::default(),
             copies: Vec::new(),
@@ -200,12 +201,15 @@ impl GetOp {
         if !self.settings.sloppy || self.tally.verdict() != QuorumState::Unreachable {
             return;
         }
-        let missing = self.tally.needed().saturating_sub(self.tally.possible());
-        let mut vacant = self.tally.vacant(Vote::Down);
-        vacant.truncate(missing);
-        let me = step.me();
-        let partition = self.place.partition;
-        for node in self.stand_ins.seat(step, partition, &mut self.tally, &vacant) {
+        let (me, partition) = (step.me(), self.place.partition);
+        let mut stand_ins = Vec::new();
+        for home in self.tally.vacant(Vote::Down) {
+            if self.tally.wants_stand_in(home) {
+                stand_ins.extend(self.stand_ins.seat(step, partition, &mut self.tally, &[home]));
+            }
+        }
+        stand_ins.dedup();
+        for node in stand_ins {
             if node == me {
                 self.read_own_hint(step);
             } else {
@@ -219,16 +223,13 @@ impl GetOp {
     fn ask_needed(&mut self, step: &mut CoordinatorStep<'_>, beyond: usize) {
         let mut spares: Vec<NodeId> = self.tally.with(Vote::Spare).collect();
         spares.sort_by_key(|home| step.is_unresponsive(*home));
-        let mut missing =
-            (self.tally.needed() + beyond).saturating_sub(self.tally.count(Vote::Yes) + self.tally.count(Vote::Asked));
         for home in spares {
-            if missing == 0 {
-                break;
+            if !self.tally.wants(home, beyond) {
+                continue;
             }
             if step.is_up(home) {
                 self.tally.set(home, Vote::Asked);
                 self.ask(step, home);
-                missing -= 1;
             } else {
                 self.tally.set(home, Vote::Down);
             }
@@ -347,7 +348,7 @@ impl GetOp {
             return None;
         }
         let down: Vec<NodeId> = self.tally.with(Vote::Down).collect();
-        let is_home_heard = self.tally.with(Vote::Yes).next().is_some();
+        let is_home_heard = self.tally.has_home_with(Vote::Yes);
         if matches!(self.refusal, Some(Refusal::Damaged)) && (!is_home_heard || !down.is_empty()) {
             return Some(ReadFault::Damaged);
         }
@@ -386,8 +387,12 @@ impl GetOp {
         } else {
             WantedBodies::All
         };
-        self.id = step.new_op();
-        self.tally = self.tally.anew();
+        self.begin_again(step)
+    }
+
+    fn begin_again(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
+        self.tally = step.tally(self.place.partition, &self.settings, self.settings.r);
         self.stand_ins = StandIns::default();
         self.copies.clear();
         self.bodies.clear();
@@ -462,6 +467,12 @@ impl Operation<CoordinatorLayer> for GetOp {
         }
         self.ask_needed(step, beyond.min(1));
         self.next_wake(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        // This node may have accepted a proposal since the read began, as a new home (rule C5).
+        self.skips_own |= self.tally.get(step.me()).is_none() && step.unfinished_round(&self.place).is_some();
+        Some(self.begin_again(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

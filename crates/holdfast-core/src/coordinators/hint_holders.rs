@@ -23,7 +23,9 @@ pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: u8
         return told;
     }
     let layout = step.layout();
-    let beyond = layout.preference_list(partition).skip(layout.homes_count(n));
+    let beyond = layout
+        .preference_list(partition)
+        .filter(|node| !layout.is_home(*node, partition, n));
     beyond.filter(|node| told.contains(node)).collect()
 }
 

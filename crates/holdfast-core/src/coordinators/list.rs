@@ -18,6 +18,7 @@ use crate::ids::{NodeId, Partition};
 use crate::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::{Place, partition_of, shard_position};
+use crate::quorum::{QuorumState, Vote};
 use crate::replica::shard_walk::rows_digest;
 use crate::replica::step::About;
 use crate::request::{Answer, List, ListOutcome, ReadFault};
@@ -37,6 +38,8 @@ struct Round {
     shard: usize,
     /// Nodes to ask. The first one is walked first.
     copies: Vec<NodeId>,
+    /// How many of them count among the R. The others hold hints.
+    counted: usize,
     /// The walk of the first copy, and those that differ from it.
     walks: Vec<CopyWalk>,
     /// How many copies have answered.
@@ -137,13 +140,18 @@ impl ListOp {
         self.round.clear();
         for shard in shards {
             match self.copies_of(step, shard) {
-                Ok(copies) => self.round.push(Round {
-                    shard,
-                    copies,
-                    walks: Vec::new(),
-                    answer_count: 0,
-                    known: None,
-                }),
+                Ok(mut copies) => {
+                    let counted = copies.len();
+                    self.add_holders(step, shard, &mut copies);
+                    self.round.push(Round {
+                        shard,
+                        copies,
+                        counted,
+                        walks: Vec::new(),
+                        answer_count: 0,
+                        known: None,
+                    });
+                }
                 Err(fault) => return Some(self.fail(step, fault)),
             }
         }
@@ -230,34 +238,47 @@ impl ListOp {
         step.layout().is_home(node, partition, self.list.settings.n)
     }
 
-    /// The nodes to ask about a shard: R homes that are up, stand-ins if there are too few, and
-    /// nodes that hold hints.
+    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few.
     fn copies_of(&mut self, step: &CoordinatorStep<'_>, shard: usize) -> Result<Vec<NodeId>, ReadFault> {
-        let (settings, needed) = (self.list.settings, self.needed(step));
-        let layout = step.layout();
-        let me = step.me();
-        let (mut copies, down): (Vec<NodeId>, Vec<NodeId>) = layout
-            .homes(self.partitions[shard], settings.n)
-            .partition(|home| self.can_be_asked(step, shard, *home));
+        let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
+        let mut tally = step.tally(partition, &settings, settings.r);
+        let rank = |node: &NodeId| {
+            (
+                self.avoid.contains(node) || step.is_unresponsive(*node),
+                *node != step.me(),
+            )
+        };
+        let mut homes: Vec<NodeId> = tally.homes().collect();
+        homes.sort_by_key(rank);
+        for home in homes.iter().copied() {
+            if !self.can_be_asked(step, shard, home) {
+                tally.set(home, Vote::Down);
+            } else if tally.wants(home, 0) {
+                tally.set(home, Vote::Asked);
+            }
+        }
+        let down: Vec<NodeId> = tally.with(Vote::Down).collect();
         // At least one home must answer. A page without it would lack objects, and a client that
         // synchronises with that page would delete its copies of them.
-        if settings.sloppy && !copies.is_empty() && copies.len() < needed {
-            let members = layout.preference_list(self.partitions[shard]);
-            let beyond = members.skip(layout.homes_count(settings.n));
-            let up = beyond.filter(|node| self.can_be_asked(step, shard, *node));
-            copies.extend(up.take(needed - copies.len()));
-            self.page.by_stand_ins = true;
+        if settings.sloppy && tally.has_home_with(Vote::Asked) {
+            let mut others = layout
+                .preference_list(partition)
+                .filter(|node| !homes.contains(node) && self.can_be_asked(step, shard, *node));
+            for home in &down {
+                if tally.wants_stand_in(*home)
+                    && let Some(node) = others.next()
+                {
+                    tally.seat(*home, node);
+                }
+            }
         }
-        if copies.len() < needed {
-            let (needed, reached) = (needed as u8, copies.len() as u8);
+        if tally.verdict() == QuorumState::Unreachable {
+            let (needed, reached) = (tally.needed() as u8, tally.possible() as u8);
             return Err(ReadFault::Unavailable { needed, reached, down });
         }
-        copies.sort_by_key(|home| {
-            let is_slow = self.avoid.contains(home) || step.is_unresponsive(*home);
-            (is_slow, *home != me)
-        });
-        copies.truncate(needed);
-        self.add_holders(step, shard, &mut copies);
+        let mut copies = tally.asked();
+        copies.sort_by_key(rank);
+        self.page.by_stand_ins |= tally.stand_ins(Vote::Asked).next().is_some();
         Ok(copies)
     }
 
@@ -353,9 +374,14 @@ impl ListOp {
     }
 
     /// Whether a node counts among the R for one of these shards, and was not only asked for hints.
-    fn is_counted(&self, step: &CoordinatorStep<'_>, node: NodeId, rounds: &[usize]) -> bool {
-        let needed = self.needed(step);
-        let is_counted = |at: &usize| self.round[*at].copies.iter().take(needed).any(|copy| *copy == node);
+    fn is_counted(&self, node: NodeId, rounds: &[usize]) -> bool {
+        let is_counted = |at: &usize| {
+            self.round[*at]
+                .copies
+                .iter()
+                .take(self.round[*at].counted)
+                .any(|copy| *copy == node)
+        };
         rounds.iter().any(is_counted)
     }
 
@@ -377,7 +403,7 @@ impl ListOp {
 
     /// Starts the round again without a node that was slow or damaged.
     fn avoid_and_retry(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId, rounds: &[usize]) -> Progress {
-        if !self.is_counted(step, node, rounds) {
+        if !self.is_counted(node, rounds) {
             self.silent_holders.push(node);
             return self.advance(step);
         }
@@ -424,7 +450,7 @@ impl Operation<CoordinatorLayer> for ListOp {
             Err(Refusal::Abstains) => return self.refused(step, from, &rounds, Refusal::Abstains),
             Err(refusal) => {
                 let homes = step.layout().homes_count(self.list.settings.n);
-                let is_counted = self.is_counted(step, from, &rounds);
+                let is_counted = self.is_counted(from, &rounds);
                 if is_counted && (self.avoid.contains(&from) || self.avoid.len() + self.needed(step) >= homes) {
                     return self.fail(step, read_fault(refusal));
                 }
@@ -455,6 +481,10 @@ impl Operation<CoordinatorLayer> for ListOp {
             }
             None => self.advance(step),
         }
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        Some(self.advance(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -18,17 +18,28 @@ use crate::coordinators::upload::UploadOp;
 use crate::coordinators::upload_list::{UploadListOp, UploadPage};
 use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::coordinators::{CoordinatorStep, Origin, unavailable_write, unchanged, unknown, write_fault};
+use crate::ids::SYSTEM_BUCKET;
 use crate::ids::{NodeId, ObjectKey, Tick};
+use crate::layout::N_ALL;
 use crate::place::Place;
 use crate::planted::Planted;
-use crate::quorum::{Tally, Vote, majority};
+use crate::quorum::{Tally, Vote};
 use crate::replica::clock::BoundNotDurable;
 use crate::request::{ClientRequest, Put, PutValue, Request, UploadStep, WriteFault};
+use crate::request::{Get, List};
 use crate::storage::WriteSeq;
 
 impl CoordinatorStep<'_> {
     /// Begins a request of a client or of a forwarding node.
-    pub(crate) fn begin(&mut self, origin: Origin, request: ClientRequest) {
+    pub(crate) fn begin(&mut self, origin: Origin, mut request: ClientRequest) {
+        // The client may have counted the members of an older layout (rule B2).
+        if let Request::Put(Put { settings, .. })
+        | Request::Get(Get { settings, .. })
+        | Request::List(List { settings, .. }) = &mut request.what
+            && settings.id == SYSTEM_BUCKET
+        {
+            settings.n = N_ALL;
+        }
         let deadline_ms = request.deadline_ms;
         match request.what {
             Request::Put(_) => self.route_put(origin, request),
@@ -66,27 +77,17 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    /// Begins a get or a listing. No client can make a strict read ask fewer than a majority.
+    /// Begins a get or a listing.
     pub(crate) fn begin_read(&mut self, origin: Origin, request: ClientRequest, counts_own: bool) {
-        let layout = self.layout();
-        let r_min = |settings: &BucketSettings| {
-            if settings.strict {
-                majority(layout.homes_count(settings.n)) as u8
-            } else {
-                0
-            }
-        };
         match request.what {
-            Request::Get(mut get) => {
-                get.r = Some(get.r.unwrap_or(get.settings.r).max(r_min(&get.settings)));
+            Request::Get(get) => {
                 let mut op = GetOp::new(self, origin, request.deadline_ms, &get);
                 if !counts_own {
                     op.without_own_copy();
                 }
                 self.spawned.push(Box::new(op));
             }
-            Request::List(mut list) => {
-                list.settings.r = list.settings.r.max(r_min(&list.settings));
+            Request::List(list) => {
                 let mut op = ListOp::new(self, origin, request.deadline_ms, list);
                 if !counts_own {
                     op.without_own_copies(self.me());

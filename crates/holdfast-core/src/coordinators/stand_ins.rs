@@ -78,7 +78,7 @@ impl StandIns {
         let homes: Vec<NodeId> = tally.homes().collect();
         let usable = |node: &NodeId| {
             let failed = matches!(tally.get(*node), Some(Vote::No | Vote::Down));
-            !homes.contains(node) && step.is_up(*node) && !failed
+            !homes.contains(node) && step.is_up(*node) && !failed && step.layout().is_serving(*node)
         };
         let members = step.layout().preference_list(partition).filter(usable);
         members.min_by_key(|node| {

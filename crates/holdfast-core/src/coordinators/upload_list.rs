@@ -211,7 +211,6 @@ fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
             (false, None) => after_prefix(after.row_key()),
             (false, Some(id)) => after_prefix(after.upload_key(*id)),
         };
-        let homes: Vec<NodeId> = step.layout().homes(partition, settings.n).collect();
         let to = after_prefix(prefix.clone());
         // A page may be asked to start beyond its prefix. Then the range is empty, not reversed.
         let from = first.max(prefix).min(to.clone());
@@ -220,7 +219,7 @@ fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
             from,
             to,
         };
-        let tally = Tally::new(homes, usize::from(settings.r));
+        let tally = step.tally(partition, &settings, settings.r);
         Shard {
             range,
             tally,
@@ -271,6 +270,11 @@ impl Operation<CoordinatorLayer> for UploadListOp {
             );
         }
         Progress::Until(step.now.after_ms(RESEND_MS).min(self.deadline_us))
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        (self.id, self.shards) = (step.new_op(), shards_of(step, &self.page));
+        Some(self.start(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -49,6 +49,10 @@ struct Reading {
 }
 
 impl Clocks {
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.readings.remove(&node);
+    }
+
     /// Notes what a member's clock showed. Returns whether it is the first reading of this member.
     pub(super) fn record(&mut self, now: Now, from: NodeId, wall_ms: u64) -> bool {
         let new = Reading {

@@ -31,6 +31,10 @@ impl FactTable {
         }
     }
 
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.known.remove(&node);
+    }
+
     pub(crate) fn of(&self, node: NodeId) -> Option<&NodeFacts> {
         self.known.get(&node).map(|(member, _)| &member.facts)
     }

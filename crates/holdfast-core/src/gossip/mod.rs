@@ -224,6 +224,10 @@ impl Gossip {
         })
     }
 
+    pub(crate) fn is_in_maintenance(&self, node: NodeId) -> bool {
+        self.marks.of(node).is_some()
+    }
+
     pub(crate) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.state == SwimState::Down)
     }

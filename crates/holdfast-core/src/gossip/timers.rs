@@ -7,8 +7,10 @@ use alloc::vec::Vec;
 use foca::{Member, Timer};
 
 use crate::effect::Effect;
+use crate::gossip::Peer;
 use crate::gossip::{Gossip, ISOLATED_AFTER_US, PERIOD_US, START_PATIENCE_US};
 use crate::ids::NodeId;
+use crate::layout::Layout;
 use crate::member::identity::{Generation, GossipIdentity};
 use crate::member::state::MemberState;
 use crate::time::Now;
@@ -64,7 +66,32 @@ impl Gossip {
         }
         self.joined = Some(now);
         self.last_heard_us = now.mono_us;
-        let nodes: Vec<NodeId> = self.peers.keys().copied().collect();
+        self.greet(now, self.peers.keys().copied().collect(), effects);
+    }
+
+    /// Forgets the members that have left, and greets the new ones.
+    pub(crate) fn set_members(&mut self, now: Now, layout: &Layout, effects: &mut Vec<Effect>) {
+        self.join(now, effects);
+        self.facts.change(self.me, |facts| facts.epoch = layout.epoch());
+        let left: Vec<_> = self
+            .peers
+            .extract_if(.., |node, _| layout.role(*node).is_none())
+            .collect();
+        for (node, Peer { generation, .. }) in left {
+            self.facts.forget(node);
+            self.clocks.forget(node);
+            let down = core::iter::once(Member::down(GossipIdentity { node, generation }));
+            let _ = self.with_swim(now, effects, |swim, outbox| swim.apply_many(down, false, outbox));
+        }
+        let members = layout.members().iter().map(|member| member.id);
+        let new: Vec<NodeId> = members
+            .filter(|node| *node != self.me && !self.peers.contains_key(node))
+            .collect();
+        self.peers.extend(new.iter().map(|node| (*node, Peer::unheard())));
+        self.greet(now, new, effects);
+    }
+
+    fn greet(&mut self, now: Now, nodes: Vec<NodeId>, effects: &mut Vec<Effect>) {
         let unheard = nodes.iter().map(|node| {
             Member::alive(GossipIdentity {
                 node: *node,

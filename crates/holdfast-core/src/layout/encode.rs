@@ -1,6 +1,8 @@
 //! Encodes a layout: its members, and a digest of the preference lists (rules L1, L8).
 //!
-//! The lists themselves are not written, because they follow from the members. But a program that
+//! That is format 1, for the founding layout. Later ones have their lists instead (`stored_lists.rs`).
+//!
+//! The founding lists are not written, because they follow from the members. But a program that
 //! computed other lists would store and acknowledge writes in the wrong places. So the bytes name
 //! the version of the optimiser, and a reader that computes other lists refuses the layout.
 //!
@@ -30,11 +32,13 @@ use core::fmt;
 
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::NodeId;
-use crate::layout::optimise::preference_lists;
+use crate::layout::LayoutStamp;
 use crate::layout::{Layout, Member, optimise};
 
 /// Version of the encoding.
 const FORMAT_VERSION: u8 = 1;
+/// The version for all layouts after the first.
+const STORED_LISTS_VERSION: u8 = 2;
 
 /// Partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -105,20 +109,21 @@ impl Layout {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Encoder::with_capacity(64 * (self.members.len() + 1));
-        to.u8(FORMAT_VERSION);
-        to.u8(optimise::VERSION);
-        to.u32(self.era);
-        to.u64(self.epoch);
+        let is_founding = self.stamp == LayoutStamp::FOUNDING;
+        to.raw(if is_founding {
+            &[FORMAT_VERSION, optimise::VERSION]
+        } else {
+            &[STORED_LISTS_VERSION]
+        });
+        to.u32(self.era());
+        to.u64(self.epoch());
         to.u8(self.partition_bits);
-        to.count(self.members.len());
-        for member in &self.members {
-            to.u64(member.id.0);
-            to.str(&member.name);
-            to.str(&member.zone);
-            to.str(&member.host);
-            to.u64(member.capacity_bytes);
+        write_members(&mut to, &self.members);
+        if is_founding {
+            to.raw(&self.lists_digest());
+        } else {
+            self.write_stored_lists(&mut to);
         }
-        to.raw(&self.lists_digest());
         to.into_vec()
     }
 
@@ -130,14 +135,15 @@ impl Layout {
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
         let version = from.u8()?;
-        if version != FORMAT_VERSION {
+        let is_founding = version == FORMAT_VERSION;
+        if !is_founding && version != STORED_LISTS_VERSION {
             return Err(DecodeError::UnknownVersion {
                 what: "layout",
                 version,
             }
             .into());
         }
-        let written_by = from.u8()?;
+        let written_by = if is_founding { from.u8()? } else { optimise::VERSION };
         if written_by != optimise::VERSION {
             return Err(LayoutDecodeError::OtherOptimiser {
                 written_by,
@@ -146,16 +152,19 @@ impl Layout {
         }
         let (era, epoch, partition_bits) = (from.u32()?, from.u64()?, from.u8()?);
         let members = read_members(&mut from)?;
+        check_bounds(members.len(), partition_bits)?;
+        let mut layout = Self::without_lists(LayoutStamp { era, epoch }, members, partition_bits);
+        if is_founding != (layout.stamp == LayoutStamp::FOUNDING) {
+            return Err(DecodeError::NotCanonical { what: "epoch" }.into());
+        }
+        if !is_founding {
+            layout.read_stored_lists(&mut from)?;
+            from.finish()?;
+            return Ok(layout);
+        }
         let digest: [u8; 32] = from.array()?;
         from.finish()?;
-        check_bounds(members.len(), partition_bits)?;
-        let layout = Self {
-            era,
-            epoch,
-            partition_bits,
-            lists: preference_lists(&members, partition_bits),
-            members,
-        };
+        layout.compute_lists();
         if layout.lists_digest() != digest {
             return Err(LayoutDecodeError::OtherLists);
         }
@@ -181,15 +190,29 @@ impl Layout {
         let mut bytes = Vec::with_capacity(2 * self.members.len());
         for list in &self.lists {
             bytes.clear();
-            bytes.extend(list.iter().flat_map(|index| index.to_be_bytes()));
+            let indexes = list
+                .iter()
+                .map(|node| self.members.partition_point(|member| member.id < *node) as u16);
+            bytes.extend(indexes.flat_map(u16::to_be_bytes));
             hasher.update(&bytes);
         }
         *hasher.finalize().as_bytes()
     }
 }
 
+pub(super) fn write_members(to: &mut Encoder, members: &[Member]) {
+    to.count(members.len());
+    for member in members {
+        to.u64(member.id.0);
+        to.str(&member.name);
+        to.str(&member.zone);
+        to.str(&member.host);
+        to.u64(member.capacity_bytes);
+    }
+}
+
 /// Reads the members. Their ids must ascend.
-fn read_members(from: &mut Decoder<'_>) -> Result<Vec<Member>, LayoutDecodeError> {
+pub(super) fn read_members(from: &mut Decoder<'_>) -> Result<Vec<Member>, LayoutDecodeError> {
     // An id, three lengths and a capacity.
     let count = from.count(8 + 3 + 8)?;
     if count > MEMBERS_MAX {

@@ -1,17 +1,23 @@
 //! The layout of a cluster: its members, and for each partition the order in which they should hold
 //! a key (rules L1, L7).
 //!
-//! **Invariant**: members are settled when the cluster is founded, and the preference lists follow
-//! from them alone. So every node that knows the members has the same lists.
+//! A layout never changes. The members of one layout choose the next (`change.rs`).
 
+mod change;
 pub(crate) mod encode;
+mod homes;
 pub(crate) mod optimise;
+pub mod rebalance;
+mod stored_lists;
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::ids::{NodeId, Partition};
+pub use crate::layout::change::{LayoutChange, LayoutEdit, LayoutRefusal, QuorumsInUse};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
+pub use crate::layout::homes::N_ALL;
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,19 +34,76 @@ pub struct Member {
     pub capacity_bytes: u64,
 }
 
+/// What a member does for the cluster. The numbers are part of the format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemberRole {
+    /// It is a home of its share of the partitions.
+    Serving = 0,
+    /// It takes requests, but is a home of nothing until it is added or replaces another member.
+    Spare = 1,
+    /// It hands its data over, and then leaves.
+    Leaving = 2,
+    /// It is dead, and leaves when the layout is settled.
+    Gone = 3,
+}
+
+/// Orders the layouts of a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LayoutStamp {
+    /// Raised by a forced layout.
+    pub era: u32,
+    /// Raised by every layout.
+    pub epoch: u64,
+}
+
+impl LayoutStamp {
+    pub const FOUNDING: Self = Self { era: 1, epoch: 1 };
+}
+
+/// How changes are carried out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LayoutSettings {
+    /// What each member moves at most. 0: no limit.
+    pub move_bytes_per_s: u64,
+    /// The autopilot replaces a member that has been dead for this long. 0: never.
+    pub replace_after_ms: u64,
+}
+
+impl Default for LayoutSettings {
+    fn default() -> Self {
+        Self {
+            move_bytes_per_s: 64 << 20,
+            replace_after_ms: 3_600_000,
+        }
+    }
+}
+
 /// The members of a cluster, and their preference lists.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layout {
-    /// Raised by a forced layout. 1 at founding.
-    era: u32,
-    /// The number of this layout. 1 at founding.
-    epoch: u64,
+    stamp: LayoutStamp,
     /// log₂ of the number of partitions.
     partition_bits: u8,
     /// By ascending id.
     members: Vec<Member>,
-    /// For each partition, the indexes of all members, best first.
-    lists: Vec<Vec<u16>>,
+    /// Of the members that are not serving.
+    roles: BTreeMap<NodeId, MemberRole>,
+    /// Where members were when they joined. The founders' addresses are in the cluster file.
+    addresses: BTreeMap<NodeId, String>,
+    settings: LayoutSettings,
+    /// For each partition, all serving members, best first.
+    lists: Vec<Vec<NodeId>>,
+    /// `None`: the layout is settled.
+    old: Option<OldHomes>,
+}
+
+/// The serving members and the lists of the last settled layout.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct OldHomes {
+    members: Vec<Member>,
+    lists: Vec<Vec<NodeId>>,
+    /// The homes that are left count as all (rule G4).
+    gives_up: bool,
 }
 
 impl Layout {
@@ -59,26 +122,51 @@ impl Layout {
             members.windows(2).all(|pair| pair[0].id != pair[1].id),
             "two members with the same id"
         );
-        let lists = optimise::preference_lists(&members, partition_bits);
+        let mut layout = Self::without_lists(LayoutStamp::FOUNDING, members, partition_bits);
+        layout.compute_lists();
+        layout
+    }
+
+    fn without_lists(stamp: LayoutStamp, members: Vec<Member>, partition_bits: u8) -> Self {
         Self {
-            era: 1,
-            epoch: 1,
+            stamp,
             partition_bits,
             members,
-            lists,
+            roles: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            settings: LayoutSettings::default(),
+            lists: Vec::new(),
+            old: None,
         }
+    }
+
+    fn compute_lists(&mut self) {
+        let ids = |list: Vec<u16>| {
+            list.into_iter()
+                .map(|index| self.members[usize::from(index)].id)
+                .collect()
+        };
+        self.lists = optimise::preference_lists(&self.members, self.partition_bits)
+            .into_iter()
+            .map(ids)
+            .collect();
+    }
+
+    #[must_use]
+    pub const fn stamp(&self) -> LayoutStamp {
+        self.stamp
     }
 
     /// Raised by a forced layout.
     #[must_use]
     pub const fn era(&self) -> u32 {
-        self.era
+        self.stamp.era
     }
 
     /// The number of this layout.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
-        self.epoch
+        self.stamp.epoch
     }
 
     /// log₂ of the number of partitions.
@@ -98,26 +186,77 @@ impl Layout {
         &self.members
     }
 
-    /// How many homes a key has in a bucket with this `n` (rule B2).
+    pub fn partitions(&self) -> impl Iterator<Item = Partition> + use<> {
+        (0..=u16::MAX).take(self.partition_count()).map(Partition)
+    }
+
     #[must_use]
-    pub fn homes_count(&self, n: u8) -> usize {
-        usize::from(n.max(1)).min(self.members.len())
+    pub fn member(&self, node: NodeId) -> Option<&Member> {
+        self.members
+            .get(self.members.binary_search_by_key(&node, |member| member.id).ok()?)
     }
 
-    /// The preference list of a partition: all members, best first.
-    pub fn preference_list(&self, partition: Partition) -> impl ExactSizeIterator<Item = NodeId> + '_ {
-        let list = &self.lists[usize::from(partition.0) % self.lists.len()];
-        list.iter().map(|index| self.members[usize::from(*index)].id)
-    }
-
-    /// The homes of a partition in a bucket with this `n`, best first.
-    pub fn homes(&self, partition: Partition, n: u8) -> impl ExactSizeIterator<Item = NodeId> + '_ {
-        self.preference_list(partition).take(self.homes_count(n))
-    }
-
-    /// Whether a node is a home of a partition in a bucket with this `n`.
+    /// `None`: the node is no member.
     #[must_use]
-    pub fn is_home(&self, node: NodeId, partition: Partition, n: u8) -> bool {
-        self.homes(partition, n).any(|home| home == node)
+    pub fn role(&self, node: NodeId) -> Option<MemberRole> {
+        self.member(node)
+            .map(|_| self.roles.get(&node).copied().unwrap_or(MemberRole::Serving))
+    }
+
+    #[must_use]
+    pub fn is_serving(&self, node: NodeId) -> bool {
+        self.role(node) == Some(MemberRole::Serving)
+    }
+
+    pub fn serving(&self) -> impl Iterator<Item = &Member> {
+        self.members
+            .iter()
+            .filter(|member| !self.roles.contains_key(&member.id))
+    }
+
+    #[must_use]
+    pub fn with_role(&self, role: MemberRole) -> Vec<NodeId> {
+        self.members
+            .iter()
+            .map(|member| member.id)
+            .filter(|node| self.role(*node) == Some(role))
+            .collect()
+    }
+
+    /// Where a member was when it joined. `None` for a founder.
+    #[must_use]
+    pub fn address(&self, node: NodeId) -> Option<&str> {
+        self.addresses.get(&node).map(String::as_str)
+    }
+
+    #[must_use]
+    pub const fn settings(&self) -> LayoutSettings {
+        self.settings
+    }
+
+    /// Whether partitions have old and new homes.
+    #[must_use]
+    pub const fn is_joint(&self) -> bool {
+        self.old.is_some()
+    }
+
+    /// Whether another layout will follow without an operator.
+    #[must_use]
+    pub fn is_changing(&self) -> bool {
+        self.is_joint() || self.roles.values().any(|role| *role == MemberRole::Leaving)
+    }
+
+    /// Whether the operator does without what only gone members, or damaged rows, hold.
+    #[must_use]
+    pub fn gives_up(&self) -> bool {
+        self.old.as_ref().is_some_and(|old| old.gives_up)
+    }
+
+    /// Whether this layout follows right after another, and no key has other homes.
+    pub(crate) fn keeps_homes_of(&self, before: &Self) -> bool {
+        (self.era(), self.epoch()) == (before.era(), before.epoch() + 1)
+            && !self.is_joint()
+            && !before.is_joint()
+            && self.lists == before.lists
     }
 }

@@ -88,6 +88,14 @@ impl ChordNode {
         }
     }
 
+    /// Makes the table anew. Lookups that are under way go on.
+    pub(super) fn set_members(&mut self, me: NodeId, members: impl Iterator<Item = NodeId>) {
+        self.rounds = Self::new(me, members).rounds;
+        self.questions
+            .retain(|_, question| matches!(question.what, QuestionSubject::Lookup(_)));
+        self.next_round_us.get_or_insert(0);
+    }
+
     pub(crate) const fn table(&self) -> &ChordTable {
         self.rounds.table()
     }
@@ -173,7 +181,7 @@ impl Membership {
             KeyRoute {
                 partition_bits: layout.partition_bits(),
                 partition,
-                members: layout.members().len() as u32,
+                members: layout.serving().count() as u32,
                 nodes: layout.preference_list(partition).take(PLACED_MAX).collect(),
             }
         });

@@ -8,11 +8,15 @@ pub(crate) mod chord_node;
 pub(crate) mod unresponsive;
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
+use crate::effect::Effect;
 use crate::gossip::Gossip;
 use crate::ids::NodeId;
+use crate::layout::Layout;
 use crate::time::Now;
+use crate::wire::LAYOUTS_LEVEL;
 use chord_node::ChordNode;
 use unresponsive::UnresponsivePeers;
 
@@ -35,6 +39,22 @@ impl Membership {
             connected: BTreeSet::new(),
             unresponsive: UnresponsivePeers::default(),
         }
+    }
+
+    pub(crate) fn set_members(&mut self, clock: Now, before: &Layout, layout: &Layout, effects: &mut Vec<Effect>) {
+        self.gossip.set_members(clock, layout, effects);
+        let members = layout.members().iter().map(|member| member.id);
+        if layout.role(self.me).is_some() && !before.members().iter().map(|member| member.id).eq(members.clone()) {
+            self.chord
+                .set_members(self.me, members.filter(|node| !self.gossip.is_down(*node)));
+        }
+    }
+
+    /// Whether gossip says that a member runs a release whose layout never changes (rule L8).
+    pub(crate) fn has_fixed_layout(&self, node: NodeId) -> bool {
+        self.gossip
+            .facts_of(node)
+            .is_some_and(|facts| facts.format_level < LAYOUTS_LEVEL)
     }
 
     /// Whether a member can be used. This node itself always can.

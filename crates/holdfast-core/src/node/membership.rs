@@ -135,6 +135,7 @@ impl Turn<'_> {
         let gossip = &mut step.membership.gossip;
         gossip.datagram(step.clock, from, bytes, step.storage, step.effects);
         step.note_bounds();
+        self.send_layout_if_behind(from);
         self.apply_gossip_verdicts();
     }
 

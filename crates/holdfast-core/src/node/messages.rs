@@ -27,6 +27,9 @@ impl Turn<'_> {
         if self.is_expired(&envelope) {
             return;
         }
+        let Some(envelope) = self.check_stamp(from, envelope) else {
+            return;
+        };
         match envelope.message {
             Message::Forward {
                 op,
@@ -59,6 +62,7 @@ impl Turn<'_> {
             | Message::LeaseGrant { op, .. }
             | Message::Announced { op, .. }
             | Message::RoundReply { op, .. }
+            | Message::LayoutReply { op, .. }
             | Message::GcReply { op, .. } => {
                 self.wake(op, OperationEvent::Reply(from, envelope.message));
             }

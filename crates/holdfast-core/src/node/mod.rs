@@ -11,6 +11,7 @@ mod load;
 mod membership;
 mod messages;
 mod operations;
+mod stamps;
 mod start;
 mod status;
 mod stragglers;
@@ -19,7 +20,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 pub use crate::coordinators::round::RoundStats;
+pub use crate::layout_change::MoveStats;
 pub use crate::replica::hints::Owed;
+pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use load::Load;
 
 use crate::anti_entropy::repair_all::RepairAllOp;
@@ -30,6 +33,8 @@ use crate::effect::{ClientToken, Effect};
 use crate::gc::collect::GATE_LIVES;
 use crate::gc::{GarbageCollection, GcStep};
 use crate::ids::{NodeId, Position};
+use crate::layout::LayoutChange;
+use crate::layout_change::{ChooseOp, LayoutStep, LayoutWork};
 use crate::membership::Membership;
 use crate::message::Envelope;
 use crate::replica::{Replica, ReplicaStep};
@@ -55,6 +60,8 @@ pub enum Input {
     /// An operator asks for a check and repair of everything that this node holds. Ignored while
     /// such a repair is running.
     Repair,
+    /// An operator changes the layout, or a node joins. [`Effect::LayoutAnswer`] follows.
+    ChangeLayout(ClientToken, LayoutChange),
     /// This node is now connected to the member.
     PeerUp(NodeId),
     /// This node has lost its connection to the member.
@@ -79,18 +86,36 @@ pub struct Node {
     gc: GarbageCollection,
     anti_entropy: AntiEntropy,
     coordinators: Coordinators,
+    layout_work: LayoutWork,
+    other_stamps: stamps::OtherStamps,
     operations: Operations,
 }
 
 /// One input being handled.
 struct Turn<'a> {
-    step: CoordinatorStep<'a>,
+    step: LayoutStep<'a>,
+    other_stamps: &'a mut stamps::OtherStamps,
     operations: &'a mut Operations,
 }
 
 impl Node {
     /// Handles one input, and appends the effects that the runtime must carry out.
     pub fn handle(&mut self, clock: Now, input: Input, storage: &mut dyn Storage, effects: &mut Vec<Effect>) {
+        self.take_turn(clock, storage, effects, |turn| turn.handle(input));
+        // Between two turns, so that each turn has one layout.
+        if let Some(layout) = self.replica.take_synced_layout() {
+            let before = core::mem::replace(&mut self.config.layout, layout);
+            self.take_turn(clock, storage, effects, |turn| turn.layout_adopted(&before));
+        }
+    }
+
+    fn take_turn(
+        &mut self,
+        clock: Now,
+        storage: &mut dyn Storage,
+        effects: &mut Vec<Effect>,
+        act: impl FnOnce(&mut Turn<'_>),
+    ) {
         let step = ReplicaStep::new(
             clock,
             &self.config,
@@ -101,10 +126,14 @@ impl Node {
         );
         let step = AntiEntropyStep::new(GcStep::new(step, &mut self.gc), &mut self.anti_entropy);
         let mut turn = Turn {
-            step: CoordinatorStep::new(step, &mut self.coordinators),
+            step: LayoutStep::new(
+                CoordinatorStep::new(step, &mut self.coordinators),
+                &mut self.layout_work,
+            ),
+            other_stamps: &mut self.other_stamps,
             operations: &mut self.operations,
         };
-        turn.handle(input);
+        act(&mut turn);
         turn.step.judge_disk_trust();
         turn.step.judge_lives();
         turn.begin_due_work();
@@ -133,6 +162,7 @@ impl Turn<'_> {
                 below.membership.find(below.now, below.effects, token, to);
             }
             Input::Maintain(node, on) => self.maintain(node, on),
+            Input::ChangeLayout(token, change) => ChooseOp::request(&mut self.step, token, change),
             Input::Repair => RepairAllOp::spawn(&mut self.step),
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),

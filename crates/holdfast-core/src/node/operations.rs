@@ -8,13 +8,15 @@ use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::scrub::ScrubOp;
+use crate::coordinators::CoordinatorLayer;
 use crate::coordinators::upload::UploadOp;
-use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::gc::GcLayer;
 use crate::gc::collect::CollectOp;
 use crate::gc::sweep::SweepOp;
+use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::message::{Message, OpId};
 use crate::operation::{Operation, OperationEvent, Progress};
+use crate::planted::Planted;
 use crate::replica::ReplicaLayer;
 
 /// An operation of any part of the core.
@@ -23,6 +25,7 @@ pub(super) enum AnyOperation {
     Gc(Box<dyn Operation<GcLayer>>),
     AntiEntropy(Box<dyn Operation<AntiEntropyLayer>>),
     Coordinator(Box<dyn Operation<CoordinatorLayer>>),
+    Layout(Box<dyn Operation<LayoutLayer>>),
 }
 
 /// Evaluates one expression for an operation of any part.
@@ -33,6 +36,7 @@ macro_rules! dispatch {
             AnyOperation::Gc($op) => $what,
             AnyOperation::AntiEntropy($op) => $what,
             AnyOperation::Coordinator($op) => $what,
+            AnyOperation::Layout($op) => $what,
         }
     };
 }
@@ -54,7 +58,7 @@ impl AnyOperation {
         dispatch!(self, op => op.is_background())
     }
 
-    fn handle(&mut self, step: &mut CoordinatorStep<'_>, event: OperationEvent) -> Progress {
+    fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
         dispatch!(self, op => op.handle(step, event))
     }
 }
@@ -133,6 +137,23 @@ impl Turn<'_> {
         }
     }
 
+    /// Tells every operation in flight that this node has another layout.
+    pub(super) fn notify_layout_changed(&mut self) {
+        for id in self.operations.ids() {
+            let wake_us = self.operations.running.get(&id).map_or(0, |running| running.wake_us);
+            let Some(mut op) = self.operations.take(id) else {
+                continue;
+            };
+            let progress = match &mut op {
+                AnyOperation::Coordinator(_) if self.step.is_planted(Planted::CoordinatorKeepsOldHomes) => None,
+                any => dispatch!(any, op => op.layout_changed(&mut self.step)),
+            };
+            if let Progress::Until(wake_us) = progress.unwrap_or(Progress::Until(wake_us)) {
+                self.operations.insert(op, wake_us);
+            }
+        }
+    }
+
     pub(super) fn wake_due(&mut self) {
         let now_us = self.step.now.mono_us;
         while let Some((wake_us, id)) = self.operations.timers.first().copied() {
@@ -155,13 +176,16 @@ impl Turn<'_> {
         self.step.finish_overdue_rounds();
         self.step.expire_receipts_if_due();
         self.step.scrub_registers_if_due();
+        self.step.look_at_layout_if_due();
         loop {
             self.follow_up();
             if let Some(op) = self.next_spawned() {
                 self.run(op, OperationEvent::Start);
             } else if let Some(id) = self.step.own_synced.pop() {
                 self.wake(id, OperationEvent::OwnSynced);
-            } else if let Some(reply @ Message::RoundReply { op, .. }) = self.step.own_replies.pop() {
+            } else if let Some(reply @ (Message::RoundReply { op, .. } | Message::LayoutReply { op, .. })) =
+                self.step.own_replies.pop()
+            {
                 self.wake(op, OperationEvent::Reply(self.step.me(), reply));
             } else {
                 return;
@@ -170,6 +194,9 @@ impl Turn<'_> {
     }
 
     fn next_spawned(&mut self) -> Option<AnyOperation> {
+        if let Some(op) = self.step.begun.pop() {
+            return Some(AnyOperation::Layout(op));
+        }
         if let Some(op) = self.step.spawned.pop() {
             return Some(AnyOperation::Coordinator(op));
         }

@@ -10,10 +10,13 @@ use crate::coordinators::Coordinators;
 use crate::gc::GarbageCollection;
 use crate::gossip::Gossip;
 use crate::ids::Tick;
+use crate::layout_change::LayoutWork;
 use crate::membership::Membership;
+use crate::node::stamps::OtherStamps;
 use crate::replica::clock::Clock;
 use crate::replica::disk_trust::DiskTrust;
 use crate::replica::identity::{Identity, read_tick_bound, write_tick_bound};
+use crate::replica::layouts::stored_layout;
 use crate::replica::{Replica, clock};
 use crate::storage::{Batch, ReadError, Storage, WriteSeq};
 
@@ -23,7 +26,10 @@ impl Node {
     ///
     /// # Errors
     /// When the disk's identity cannot be read. The node must not start on such a disk.
-    pub fn start(config: NodeConfig, storage: &mut dyn Storage) -> Result<(Self, WriteSeq), ReadError> {
+    pub fn start(mut config: NodeConfig, storage: &mut dyn Storage) -> Result<(Self, WriteSeq), ReadError> {
+        if let Some(stored) = stored_layout(storage)?.filter(|stored| stored.stamp() > config.layout.stamp()) {
+            config.layout = stored;
+        }
         let mut batch = Batch::default();
         let mut bound = read_tick_bound(storage)?;
         let identity = Identity::start(&config, bound, storage, &mut batch)?;
@@ -56,6 +62,8 @@ impl Node {
                 gc: GarbageCollection::default(),
                 anti_entropy: AntiEntropy::default(),
                 coordinators: Coordinators::default(),
+                layout_work: LayoutWork::default(),
+                other_stamps: OtherStamps::default(),
                 operations: Operations::default(),
             },
             seq,

@@ -60,6 +60,10 @@ impl Operation<ReplicaLayer> for AnnounceOp {
         self.send(step)
     }
 
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+        Some(self.send(step))
+    }
+
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Progress {
         if node == self.to {
             self.over(step)

@@ -146,6 +146,7 @@ impl ReplicaStep<'_> {
         self.note_tombstones(place, &after.record, &mut batch);
         self.note_replaced(place, before, &after.record);
         self.tell_siblings(place, before, &after.record);
+        self.note_if_stray(place, &mut batch);
         batch.put(Space::Rows, place.row_key(), encode_row(after.local, &after.record));
         self.count_change(place, before, &after.record, &mut batch)?;
         let seq = self.write(batch, after.record.tick_max());
@@ -153,6 +154,18 @@ impl ReplicaStep<'_> {
             self.apply_to_registry(place, &after.record);
         }
         Ok(seq)
+    }
+
+    /// Adds to a batch what goes with the row of a former home. Its chunks are no garbage.
+    pub(super) fn drop_bodies_and_count(&mut self, place: &Place, batch: &mut Batch) -> Result<(), ReadError> {
+        let empty = Record::new();
+        for key in self.other_bodies(place, &empty) {
+            batch.remove(Space::Bodies, key);
+        }
+        match self.read_copy(place) {
+            Err(ReadError::Corrupt) => self.count_as_absent(place, &empty, batch),
+            copy => self.count_change(place, &copy?.unwrap_or_default().record, &empty, batch),
+        }
     }
 
     fn tell_siblings(&mut self, place: &Place, before: &Record, after: &Record) {
@@ -443,7 +456,7 @@ pub(crate) struct Merged {
 }
 
 /// Key of a row in [`Space::Counts`].
-fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
+pub(super) fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
     let mut key = Vec::with_capacity(10);
     key.extend_from_slice(&partition.0.to_be_bytes());
     key.extend_from_slice(&bucket.0.to_be_bytes());

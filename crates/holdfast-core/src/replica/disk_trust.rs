@@ -19,11 +19,12 @@ use crate::announcement::{Announcement, PriorKnowledge};
 use crate::effect::Effect;
 use crate::event::ClusterEvent;
 use crate::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
+use crate::layout::Layout;
 use crate::member::facts::Trust;
 use crate::message::{Message, OpId, Refusal};
 use crate::planted::Planted;
 use crate::quorum::majority;
-use crate::registry::system_settings;
+
 use crate::replica::ReplicaStep;
 use crate::replica::identity::DiskState;
 use crate::replica::rejoin::RejoinOp;
@@ -87,6 +88,17 @@ impl DiskTrust {
             is_condemned: disk == DiskState::Old,
             patient_until_us: None,
             filling: (disk == DiskState::Lost && !is_alone).then(Filling::default),
+        }
+    }
+
+    /// A lost disk is filled from the homes of one layout, so it begins again in the next (rule S2).
+    pub(super) fn begin_layout(&mut self, layout: &Layout) {
+        self.answered.retain(|node, _| layout.role(*node).is_some());
+        if let Some(filling) = &mut self.filling {
+            *filling = Filling {
+                from_us: filling.from_us,
+                ..Filling::default()
+            };
         }
     }
 
@@ -258,7 +270,7 @@ impl ReplicaStep<'_> {
         let is_patient = self.now.mono_us < patient_until_us;
         let members: Vec<NodeId> = self.layout().members().iter().map(|member| member.id).collect();
         let answered = |node: &NodeId| *node == self.me() || self.replica.disk_trust.answered.contains_key(node);
-        let is_majority = 2 * members.iter().filter(|node| answered(node)).count() > members.len();
+        let is_majority = 2 * self.layout().voters().filter(answered).count() > self.layout().voters().count();
         let is_awaited = |node: &NodeId| is_patient && !answered(node) && !self.membership.gossip.is_down(*node);
         if !is_majority || members.iter().any(is_awaited) {
             return;
@@ -295,6 +307,7 @@ impl ReplicaStep<'_> {
     fn begin_filling(&mut self) {
         self.set_disk_state(DiskState::Lost);
         self.replica.disk_trust.filling = Some(Filling::default());
+        self.replica.layouts.filled_from.clear();
         self.announce_trust();
     }
 
@@ -350,31 +363,26 @@ impl ReplicaStep<'_> {
         }
     }
 
-    fn end_filling_if_full(&mut self) {
+    pub(crate) fn end_filling_if_full(&mut self) {
         let Some(filling) = &self.replica.disk_trust.filling else {
             return;
         };
         let layout = self.layout();
-        let system = system_settings(layout.members().len());
-        let settings = self
-            .replica
-            .registry
-            .buckets()
-            .map(|bucket| bucket.settings)
-            .chain([system]);
-        let quorums: BTreeSet<(u8, u8)> = settings.map(|settings| (settings.n, settings.w)).collect();
-        let mut partitions = (0..layout.partition_count()).map(|number| Partition(number as u16));
+        let (quorums, mut partitions) = (self.registry().quorums(), layout.partitions());
         // W homes acknowledged each write, this one perhaps among them. So many others must be
         // compared with that one of the rest is among them.
         let is_full = |partition: Partition, (n, w): (u8, u8)| {
-            let homes: Vec<NodeId> = layout.homes(partition, n).collect();
+            let homes: Vec<NodeId> = layout.old_homes(partition, n).collect();
+            let count = layout.old_list(partition, n).len();
             let compared = homes.iter().filter(|home| filling.done.contains(home)).count();
             // A round is chosen by a majority, however high W is.
-            let w = usize::from(w).clamp(1, majority(homes.len()));
-            let needed = (homes.len() - w + 1).min(homes.len() - 1);
+            let w = usize::from(w).clamp(1, majority(count));
+            let needed = (count - w + 1).min(homes.len().saturating_sub(1));
             !homes.contains(&self.me()) || compared >= needed
         };
-        if partitions.all(|partition| quorums.iter().all(|quorum| is_full(partition, *quorum))) {
+        if self.sources_to_fill_from().is_empty()
+            && partitions.all(|partition| quorums.iter().all(|quorum| is_full(partition, *quorum)))
+        {
             self.replica.disk_trust.filling = None;
             self.set_disk_state(DiskState::Whole);
             self.announce_trust();

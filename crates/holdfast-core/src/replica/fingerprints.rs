@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use crate::fingerprint::{Digest, Fingerprint, FingerprintKey, KeyRange, SEGMENT_ROWS, Segments};
 use crate::ids::{BucketId, NodeId, Partition};
+use crate::layout::N_ALL;
 use crate::message::{ComparisonSubject, Refusal};
 use crate::place::{after_prefix, bucket_of_row};
 use crate::planted::Planted;
@@ -355,7 +356,9 @@ impl ReplicaStep<'_> {
     /// Whether this node and `peer` are both homes of a bucket's keys in a partition.
     pub(crate) fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
         let (layout, n) = (self.layout(), self.n_of(bucket));
-        layout.is_home(self.me(), partition, n) && layout.is_home(peer, partition, n)
+        // New homes are filled by a pass of their own, which moves each row once (rule L5).
+        let old = layout.old_list(partition, n);
+        n == N_ALL || old.contains(&self.me()) && old.contains(&peer)
     }
 
     /// Fingerprints of what this node and a peer should both hold in a range, in pieces, each with

@@ -9,9 +9,11 @@ use crate::garbage::{ChunkRange, GarbageBody, GcReply, GcRequest, HintsHeld};
 use crate::ids::{ChunkId, NodeId, ObjectKey, PartId, Partition, Tick, UploadId};
 use crate::message::{Message, OpId, Refusal};
 use crate::place::{Place, after_prefix, chunk_position, partition_of};
+use crate::planted::Planted;
 use crate::record::Record;
 use crate::replica::ReplicaStep;
 use crate::replica::chunks::ChunkWaiter;
+use crate::replica::layouts::HandoverStage;
 use crate::replica::multipart_rows::upload_key_of;
 use crate::replica::ranges::chunk_key;
 use crate::replica::scan_skipping_corruption::{ScannedRow, next_partition, scan_skipping_corruption};
@@ -405,11 +407,14 @@ impl ReplicaStep<'_> {
     }
 
     fn hints_held(&self, partitions: &[Partition]) -> HintsHeld {
+        // A row on a former home could bring back what was deleted, as a hint could (rule G3).
+        let may_hold_strays =
+            self.layouts().handover <= HandoverStage::Rows && !self.is_planted(Planted::CollectedBesideFormerHomes);
         let held = partitions.iter().map(|partition| {
             (
                 *partition,
-                self.replica.hints.are_of(*partition),
-                self.replica.hints.begun(*partition),
+                self.replica.hints.are_of(*partition) || may_hold_strays,
+                self.replica.hints.begun(*partition) + self.layouts().strays_written,
             )
         });
         HintsHeld {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::event::ClusterEvent;
 use crate::fingerprint::Digest;
 use crate::ids::{Dot, NodeId, Partition};
+use crate::layout_message::MovedRows;
 use crate::message::{RecordCopy, Refusal};
 use crate::place::Place;
 use crate::planted::Planted;
@@ -17,6 +18,8 @@ use crate::record::Record;
 use crate::replica::ReplicaStep;
 use crate::replica::copies::{LocalCopy, Merged, change_bodies, wanted_versions};
 use crate::replica::damaged_hints::DamagedHints;
+use crate::replica::layouts::HandoverStage;
+use crate::replica::ranges::parse_chunk_key;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::request::WantedBodies;
 use crate::storage::{Batch, ReadError, Space, Storage, WriteSeq};
@@ -286,6 +289,10 @@ impl ReplicaStep<'_> {
     /// A home has confirmed the hint with this digest. It is owed the hint no longer, unless the
     /// hint has changed since (rule H3).
     pub(crate) fn strike_off(&mut self, place: &Place, home: NodeId, confirmed: Digest) -> Result<(), Refusal> {
+        // The hint may be owed to homes that it does not name yet (rule H2).
+        if self.layouts().handover == HandoverStage::Hints {
+            return Ok(());
+        }
         let Some(before) = self.read_hint(place)? else {
             return Ok(());
         };
@@ -300,6 +307,67 @@ impl ReplicaStep<'_> {
         }
         self.write_hint(place, Some(&before), &after, &[], Batch::default())?;
         Ok(())
+    }
+
+    /// Owes a hint to the homes of the present layout (rule H2). `None`: that is not possible yet.
+    pub(crate) fn redirect_hint(&mut self, space: Space, key: &[u8]) -> Option<()> {
+        if self.is_planted(Planted::HintsNotRedirected) {
+            return Some(());
+        }
+        if space == Space::ChunkHints {
+            return self.redirect_chunk_hint(key);
+        }
+        let (place, _) = Place::parse(key)?;
+        let before = self.read_hint(&place).ok()??;
+        let mut after = before.clone();
+        after.owed = self
+            .layout()
+            .homes(place.partition, self.known_n(place.bucket)?)
+            .collect();
+        after.owed.sort_unstable();
+        if let Ok(own) = after.owed.binary_search(&self.me()) {
+            after.owed.remove(own);
+            match self.read_bodies_in(Space::HintBodies, &place, before.record.versions()) {
+                Err(ReadError::Corrupt) => self.replica.hints.damaged.note(Space::Hints, key),
+                bodies => {
+                    let records = [(
+                        place.clone(),
+                        RecordCopy {
+                            record: before.record.clone(),
+                            bodies: bodies.ok()?,
+                        },
+                    )]
+                    .into();
+                    self.merge_moved(&MovedRows {
+                        records,
+                        ..MovedRows::default()
+                    })
+                    .ok()?;
+                }
+            }
+        }
+        if after.owed.is_empty() {
+            after.record = Record::new();
+        }
+        self.write_hint(&place, Some(&before), &after, &[], Batch::default())
+            .ok()
+            .map(drop)
+    }
+
+    /// Former homes are crossed off. New ones get the chunk when the layout is settled.
+    fn redirect_chunk_hint(&mut self, key: &[u8]) -> Option<()> {
+        let ((partition, id), before) = (parse_chunk_key(key)?, self.read_chunk_hint(key).ok()?);
+        let mut after = before.clone();
+        match self.chunk_header(partition, id) {
+            Ok(Some(header)) => {
+                let n = self.known_n(header.owner.bucket)?;
+                after.retain(|home| self.layout().is_home(*home, partition, n));
+            }
+            _ if self.are_chunks_changing(partition) => return None,
+            _ => after.clear(),
+        }
+        self.write_chunk_hint(key, &before, &after);
+        Some(())
     }
 
     fn tell_hint(&mut self, place: &Place, before: &[NodeId], after: &[NodeId]) {

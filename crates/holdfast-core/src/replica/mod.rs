@@ -16,7 +16,9 @@ pub(crate) mod fingerprints;
 pub(crate) mod garbage_index;
 pub(crate) mod hints;
 pub(crate) mod identity;
+pub(crate) mod layouts;
 pub(crate) mod lives;
+pub(crate) mod moved_rows;
 pub(crate) mod multipart_rows;
 pub(crate) mod peer_history;
 pub(crate) mod ranges;
@@ -97,6 +99,7 @@ pub(crate) struct Replica {
     replaced_writes: ReplacedWrites,
     syncs: SyncQueue,
     registers: Registers,
+    layouts: layouts::LayoutState,
     receipt_expiry: ReceiptExpiry,
     chunks: ChunkWork,
     /// Requests refused in this run because too much was in flight.
@@ -140,6 +143,7 @@ impl Replica {
             replaced_writes: ReplacedWrites::default(),
             syncs: SyncQueue::default(),
             registers: Registers::read(storage)?,
+            layouts: layouts::LayoutState::read(config.layout.stamp(), storage)?,
             receipt_expiry: ReceiptExpiry::default(),
             chunks: ChunkWork::default(),
             refused: 0,

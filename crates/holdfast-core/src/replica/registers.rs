@@ -129,6 +129,11 @@ impl ReplicaStep<'_> {
         self.note_unfinished(place, None);
     }
 
+    pub(super) fn drop_proposal(&mut self, place: &Place, batch: &mut Batch) {
+        batch.remove(Space::Proposals, place.row_key());
+        self.replica.registers.unfinished.remove(place);
+    }
+
     fn note_unfinished(&mut self, place: &Place, ballots: Option<(Ballot, Ballot)>) {
         let due_us = self.now.after_ms(FINISH_AFTER_MS);
         self.replica

@@ -20,7 +20,7 @@ use crate::message::{Message, OpId, Refusal};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::{Place, after_prefix};
 use crate::planted::Planted;
-use crate::quorum::majority;
+
 use crate::register::round_tick;
 use crate::replica::receipts::decode_scanned;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
@@ -79,8 +79,13 @@ impl RejoinOp {
         let id = step.new_op();
         step.replica.registers.rejoining.insert(place.clone(), id);
         step.tell(ClusterEvent::RegisterDamaged { of: place.object_key() });
-        let homes = step.layout().homes(place.partition, n);
-        let sources_missing = (homes.len() - majority(homes.len()) + 1).min(homes.len() - 1);
+        // Every majority of a joint layout includes one of the old homes.
+        let sources: VecDeque<NodeId> = step
+            .layout()
+            .old_homes(place.partition, n)
+            .filter(|home| *home != step.me())
+            .collect();
+        let sources_missing = step.layout().sources_needed(n).min(sources.len());
         let lives = if step.is_planted(Planted::RejoinWithoutWait) {
             0
         } else {
@@ -90,7 +95,7 @@ impl RejoinOp {
         merged.register.n = n;
         let op = Self {
             id,
-            sources: homes.filter(|home| *home != step.me()).collect(),
+            sources,
             cursor: RegisterCursor {
                 only: Some(place.clone()),
                 ..RegisterCursor::default()
@@ -146,23 +151,21 @@ impl RejoinOp {
         )
     }
 
-    fn take_page(&mut self, step: &mut ReplicaStep<'_>, page: RegisterPage) -> Progress {
+    fn take_page(&mut self, step: &mut ReplicaStep<'_>, mut page: RegisterPage) -> Progress {
         if step.storage.is_exhausted() || self.damaged.is_none() && !step.disk_trust().is_filling() {
             return self.next_source(step, false);
         }
-        let mut batch = Batch::default();
-        for (place, theirs) in page.registers {
-            match (&mut self.damaged, theirs) {
-                (Some(damaged), Some(theirs)) => damaged.merged.merge(theirs),
-                (Some(_), None) => return self.next_source(step, false),
-                (None, theirs) => step.merge_register(&place, theirs, &mut batch),
+        if let Some(damaged) = &mut self.damaged {
+            for (_, theirs) in page.registers.drain(..) {
+                let Some(theirs) = theirs else {
+                    return self.next_source(step, false);
+                };
+                damaged.merged.merge(theirs);
             }
         }
-        for (place, receipt) in page.receipts {
-            step.put_receipt(&place, receipt, &mut batch);
-        }
-        step.write_changes(batch);
-        match page.next {
+        let next = page.next.take();
+        step.merge_register_page(page);
+        match next {
             Some(cursor) => self.ask_from(step, cursor),
             None => self.next_source(step, true),
         }
@@ -224,12 +227,30 @@ impl Operation<ReplicaLayer> for RejoinOp {
         self.ask(step)
     }
 
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+        if let Some(damaged) = &self.damaged {
+            step.replica.registers.rejoining.remove(&damaged.place);
+        }
+        Some(Progress::Done)
+    }
+
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {
         self.timer(step)
     }
 }
 
 impl ReplicaStep<'_> {
+    pub(crate) fn merge_register_page(&mut self, page: RegisterPage) {
+        let mut batch = Batch::default();
+        for (place, theirs) in page.registers {
+            self.merge_register(&place, theirs, &mut batch);
+        }
+        for (place, receipt) in page.receipts {
+            self.put_receipt(&place, receipt, &mut batch);
+        }
+        self.write_changes(batch);
+    }
+
     fn own_round_tick(&self, place: &Place) -> Result<Tick, ReadError> {
         Ok(self
             .read_copy(place)?
@@ -339,9 +360,8 @@ impl ReplicaStep<'_> {
             .read_register(place)
             .ok()
             .map(|register| register.n)
-            .filter(|n| *n > 0);
-        let (registry, id) = (self.registry(), place.bucket);
-        let is_known = || id == SYSTEM_BUCKET || registry.bucket_by_id(id).is_some() || registry.is_past(id);
-        noted.or_else(|| is_known().then(|| self.n_of(id)))
+            // The registry has more homes by now if members have joined.
+            .filter(|n| *n > 0 && place.bucket != SYSTEM_BUCKET);
+        noted.or_else(|| self.known_n(place.bucket))
     }
 }

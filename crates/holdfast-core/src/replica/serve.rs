@@ -36,6 +36,7 @@ impl ReplicaStep<'_> {
         match envelope.message {
             Message::Announce { op, said } => self.serve_announce(from, op, &said),
             Message::Write(write) => self.serve_write(from, &write, settings_version),
+            Message::Layout { op, ask } => self.serve_layout(from, op, &ask),
             Message::Round { op, ask } => self.serve_round(from, op, &ask, settings_version),
             Message::Read {
                 op,
@@ -337,7 +338,11 @@ impl ReplicaStep<'_> {
     }
 
     fn serve_read(&self, place: &Place, known: Option<Digest>, wanted: WantedBodies) -> Result<ReadResult, Refusal> {
-        let (role, copy, digest) = match self.read_copy_and_digest(place)? {
+        // The row of a former home must not hide the hint that it has taken since.
+        let has_hint = self.hints().are_of(place.partition)
+            && !self.is_home_of(self.me(), place)
+            && self.read_hint(place)?.is_some();
+        let (role, copy, digest) = match self.read_copy_and_digest(place)?.filter(|_| !has_hint) {
             Some((copy, digest)) => (Role::Home, copy.record, digest),
             // A stand-in's hint answers like a copy (rule Q3).
             None => match self.read_hint(place)? {

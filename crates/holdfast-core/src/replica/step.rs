@@ -8,13 +8,16 @@ use crate::config::NodeConfig;
 use crate::effect::Effect;
 use crate::event::ClusterEvent;
 use crate::fingerprint::FingerprintKey;
+use crate::ids::Partition;
 use crate::ids::{BucketId, NodeId, ObjectKey, RequestId, SYSTEM_BUCKET, Tick};
 use crate::layout::Layout;
+use crate::layout::N_ALL;
 use crate::membership::Membership;
 use crate::message::{Envelope, Message, MessageHeader, OpId};
 use crate::operation::Operation;
 use crate::place::Place;
 use crate::planted::Planted;
+use crate::quorum::{Tally, majority};
 use crate::registry::{N_DEFAULT, Registry};
 use crate::replica::clock::{BoundNotDurable, Clock};
 use crate::replica::disk_trust::DiskTrust;
@@ -150,10 +153,25 @@ impl ReplicaStep<'_> {
         Place::of_object(settings, key, self.layout().partition_bits())
     }
 
+    /// A count that needs this many answers of each set of homes. No client can make a strict bucket
+    /// do with less than a majority. The registry's majority comes from the layout alone (rule B2).
+    pub(crate) fn tally(&self, partition: Partition, settings: &BucketSettings, wanted: u8) -> Tally {
+        let needed = |homes| match settings {
+            BucketSettings { id: SYSTEM_BUCKET, .. } => majority(homes),
+            BucketSettings { strict: true, .. } => majority(homes).max(wanted.into()),
+            _ => wanted.into(),
+        };
+        if self.is_planted(Planted::OneQuorumWhenJoint) {
+            let (layout, new) = (self.layout(), self.layout().new_homes(partition, settings.n));
+            return Tally::joint(layout.homes(partition, settings.n), [(new, needed(new.len())); 2]);
+        }
+        self.layout().tally(partition, settings.n, needed)
+    }
+
     /// How many homes the rows of a bucket have.
     pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
         if bucket == SYSTEM_BUCKET {
-            return u8::MAX;
+            return N_ALL;
         }
         let known = self.registry().bucket_by_id(bucket);
         known.map_or(N_DEFAULT, |bucket| bucket.settings.n)

@@ -51,6 +51,24 @@ fixed! {
     Partition: u16, 2;
 }
 
+/// A struct as its fields in the order given here, which is part of the format.
+macro_rules! in_order {
+    ($($name:ident, $bytes_min:literal: $($field:ident),+;)+) => {$(
+        impl Field for $name {
+            const BYTES_MIN: usize = $bytes_min;
+
+            fn write(&self, to: &mut Encoder) {
+                $(self.$field.write(to);)+
+            }
+
+            fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+                Ok(Self { $($field: Field::read(from)?),+ })
+            }
+        }
+    )+};
+}
+pub(crate) use in_order;
+
 impl Field for Dot {
     const BYTES_MIN: usize = 24;
 

@@ -12,6 +12,7 @@ pub mod encoded;
 pub mod field;
 pub mod garbage;
 pub mod hint;
+mod layout;
 pub mod limit;
 pub mod message;
 pub mod record;
@@ -20,7 +21,10 @@ pub mod rows;
 pub mod swim;
 
 /// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = ROUNDS_LEVEL;
+pub const FORMAT_LEVEL: u16 = LAYOUTS_LEVEL;
+
+/// The first level whose layout can change.
+pub(crate) const LAYOUTS_LEVEL: u16 = 3;
 
 /// The first level with rounds, conditions and strict buckets.
 pub(crate) const ROUNDS_LEVEL: u16 = 2;

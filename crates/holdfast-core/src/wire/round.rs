@@ -6,6 +6,7 @@ use crate::register::{Ballot, Receipt, Register};
 use crate::round_message::{
     PrepareReply, Proposal, RegisterCopy, RegisterCursor, RegisterPage, RoundId, RoundReply, RoundRequest,
 };
+use crate::wire::field::in_order;
 use crate::wire::field::{Field, read_all};
 use crate::wire::limit::ETAG_BYTES_MAX;
 
@@ -17,23 +18,6 @@ pub struct ReceiptRow {
     pub run: u64,
     /// When, in monotonic microseconds of that run. A wall clock that jumps would expire it early.
     pub stored_us: u64,
-}
-
-/// A struct as its fields in the order given here, which is part of the format.
-macro_rules! in_order {
-    ($($name:ident, $bytes_min:literal: $($field:ident),+;)+) => {$(
-        impl Field for $name {
-            const BYTES_MIN: usize = $bytes_min;
-
-            fn write(&self, to: &mut Encoder) {
-                $(self.$field.write(to);)+
-            }
-
-            fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-                Ok(Self { $($field: Field::read(from)?),+ })
-            }
-        }
-    )+};
 }
 
 in_order! {

@@ -23,6 +23,7 @@ use crate::ids::{NodeId, Partition};
 use crate::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::replica::disk_trust::MissingRow;
+use crate::replica::layouts::HandoverStage;
 use crate::replica::ranges::in_groups;
 use crate::replica::step::About;
 use crate::storage::{ReadError, Space};
@@ -223,6 +224,10 @@ impl CompareOp {
     }
 
     fn are_chunks_due(&self, step: &AntiEntropyStep<'_>) -> bool {
+        // Every home would send a new home the same chunks that the handover is sending.
+        if !step.layout().is_joint() && step.layouts().handover != HandoverStage::Done {
+            return false;
+        }
         let times = step.anti_entropy.compared_without_chunks.get(&self.peer);
         self.partition > 0
             || step.anti_entropy.repair.is_comparing(self.peer)
@@ -415,6 +420,11 @@ impl Operation<AntiEntropyLayer> for CompareOp {
             }
             _ => self.work(step),
         }
+    }
+
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
+        (self.missing, self.is_partial) = (None, true);
+        Some(self.finish(step))
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {

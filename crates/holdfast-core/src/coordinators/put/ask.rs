@@ -6,12 +6,16 @@ use alloc::vec::Vec;
 use crate::bucket::BucketSettings;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::put::PutOp;
+use crate::coordinators::put::begin::seat_nodes;
 use crate::coordinators::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::ids::NodeId;
+use crate::message::Refusal;
 use crate::message::{Message, MultipartRow, ReplicaWrite, WritePurpose};
 use crate::quorum::{Tally, Vote};
 use crate::replica::hints::Role;
+use crate::replica::serve::must_be_shown;
 use crate::replica::step::About;
+use crate::storage::Batch;
 
 impl PutOp {
     /// Starts the count again, with the same homes and the stand-ins that are needed now.
@@ -32,6 +36,29 @@ impl PutOp {
             };
             self.round.stand_ins = StandIns::of(step, self.place.partition, &mut self.round.tally, own);
         }
+    }
+
+    /// Sends the same record to the homes of a new layout, in which this node may have another role.
+    pub(super) fn ask_new_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), Refusal> {
+        self.begin_round(step);
+        (self.round.tally, _, self.role) =
+            seat_nodes(step, &self.place, &self.request.settings, &self.request.multipart);
+        self.count_anew(step);
+        let owes = self.round.stand_ins.owed_by(step.me());
+        let merged = if owes.is_empty() {
+            let mut batch = Batch::default();
+            step.merge_multipart_rows(&self.request.multipart, &mut batch)?;
+            step.merge_copy(&self.place, &self.copy, batch)?
+        } else {
+            step.merge_hint(&self.place, &self.copy, &owes)?
+        };
+        // As a new home, this node may have been filled with versions that the write must replace (rule D4).
+        if let Some(before) = merged.before.filter(|before| must_be_shown(before, &self.own_context)) {
+            self.round.beyond.get_or_insert_default().merge(before.context());
+        }
+        self.wait_for_own(step, merged.seq);
+        self.ask_first(step);
+        Ok(())
     }
 
     /// Begins a round. A home that is slow to answer gets a stand-in from the beginning.

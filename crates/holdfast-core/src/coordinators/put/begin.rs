@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::bucket::BucketSettings;
 use crate::content::Content;
 use crate::context::Context;
 use crate::coordinators::contents::content_of;
@@ -12,6 +13,7 @@ use crate::coordinators::stand_ins::StandIns;
 use crate::coordinators::{CoordinatorStep, Origin, unavailable_write, unchanged, unknown};
 use crate::ids::{Dot, NodeId, RequestId, Tick};
 use crate::message::{MultipartRow, RecordCopy};
+use crate::place::Place;
 use crate::planted::Planted;
 use crate::quorum::{QuorumState, Tally, Vote};
 use crate::replica::clock::BoundNotDurable;
@@ -74,21 +76,11 @@ impl PutOp {
             ..
         } = incoming;
         let place = step.place(&put.settings, &put.key);
-        let homes: Vec<NodeId> = step.layout().homes(place.partition, put.settings.n).collect();
-        let me = step.me();
-        let mut tally = Tally::new(homes, usize::from(put.w.unwrap_or(put.settings.w)))
-            .requiring(me)
-            .counting_twice(step.is_planted(Planted::StandInCountsBesideHome));
-        ask_those_up(step, &mut tally, is_sloppy(&put.settings, multipart));
-        let mut stand_ins = StandIns::default();
-        if is_sloppy(&put.settings, multipart) {
-            let own: Vec<NodeId> = home_to_stand_for(step, &tally).into_iter().collect();
-            stand_ins = StandIns::of(step, place.partition, &mut tally, &own);
-        }
-        let role = match stand_ins.owed_by(me) {
-            owed if owed.is_empty() => Role::Home,
-            owed => Role::StandIn(owed),
+        let settings = BucketSettings {
+            w: put.w.unwrap_or(put.settings.w),
+            ..put.settings
         };
+        let (tally, stand_ins, role) = seat_nodes(step, &place, &settings, multipart);
         if tally.verdict() == QuorumState::Unreachable {
             return Err(incoming.refuse(step, unavailable_write(&tally)));
         }
@@ -113,7 +105,7 @@ impl PutOp {
             request: PutRequest {
                 origin: *origin,
                 id: *request,
-                settings: put.settings,
+                settings,
                 is_blind: put.context.is_none(),
                 waits_for_all: put.wait_all,
                 multipart: multipart.clone(),
@@ -208,10 +200,34 @@ impl PutOp {
     }
 }
 
+/// The homes and stand-ins of a write, and the role of this node among them.
+pub(super) fn seat_nodes(
+    step: &CoordinatorStep<'_>,
+    place: &Place,
+    settings: &BucketSettings,
+    multipart: &[MultipartRow],
+) -> (Tally, StandIns, Role) {
+    let mut tally = step
+        .tally(place.partition, settings, settings.w)
+        .requiring(step.me())
+        .counting_twice(step.is_planted(Planted::StandInCountsBesideHome));
+    ask_those_up(step, &mut tally, is_sloppy(settings, multipart));
+    let mut stand_ins = StandIns::default();
+    if is_sloppy(settings, multipart) {
+        let own: Vec<NodeId> = home_to_stand_for(step, &tally).into_iter().collect();
+        stand_ins = StandIns::of(step, place.partition, &mut tally, &own);
+    }
+    let role = match stand_ins.owed_by(step.me()) {
+        owed if owed.is_empty() => Role::Home,
+        owed => Role::StandIn(owed),
+    };
+    (tally, stand_ins, role)
+}
+
 /// A coordinator that is not a home stands in for the first home that is down, or else for the
-/// first home.
+/// first home. The copy of a member that is not serving does not count, because it may leave at once.
 fn home_to_stand_for(step: &CoordinatorStep<'_>, tally: &Tally) -> Option<NodeId> {
-    if tally.get(step.me()).is_some() {
+    if tally.get(step.me()).is_some() || !step.layout().is_serving(step.me()) {
         return None;
     }
     tally.with(Vote::Down).next().or_else(|| tally.homes().next())

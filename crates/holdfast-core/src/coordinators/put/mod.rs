@@ -374,6 +374,19 @@ impl Operation<CoordinatorLayer> for PutOp {
         self.next_wake(step)
     }
 
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        if self.is_answered() {
+            return Some(Progress::Done);
+        }
+        if let Some(fault) = begin::too_late(step, &self.version.content, self.request.content_ms) {
+            return Some(self.fail(step, fault));
+        }
+        Some(match self.ask_new_homes(step) {
+            Ok(()) => self.judge(step),
+            Err(refusal) => self.fail(step, write_fault(refusal)),
+        })
+    }
+
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
         self.round.tally.set(node, Vote::Down);
         self.ask_stand_ins(step, Vote::Down);

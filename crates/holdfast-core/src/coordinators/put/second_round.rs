@@ -9,7 +9,7 @@ use crate::coordinators::put::{NotBegun, Phase, PutOp};
 use crate::coordinators::write_lease::with_room;
 use crate::operation::Progress;
 use crate::planted::Planted;
-use crate::quorum::Vote;
+
 use crate::replica::sync_queue::SyncWaiter;
 use crate::request::WriteFault;
 
@@ -74,7 +74,7 @@ impl PutOp {
             self.phase = Phase::Answered;
             return Progress::Done;
         }
-        let by_homes = self.round.tally.count(Vote::Yes) >= self.round.tally.needed();
+        let by_homes = self.round.tally.is_met_by_homes();
         self.begin_round(step);
         match self.write_own(step, before, own) {
             Ok(()) => {}

@@ -92,8 +92,9 @@ impl CommitOp {
 
     /// The answer to a write. `None`: it has to wait for more homes.
     fn answer(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, decision: &Decision) -> Option<Answer> {
-        let (needed, synced) = (write.w.max(self.tally.needed()) as u8, self.tally.yes() as u8);
-        let (reached, is_late) = (self.tally.possible() as u8, step.now.mono_us >= write.deadline_us);
+        let tally = self.tally.needing(write.w);
+        let (needed, synced) = (tally.needed() as u8, tally.yes() as u8);
+        let (reached, is_late) = (tally.possible() as u8, step.now.mono_us >= write.deadline_us);
         let down = || self.tally.with(Vote::Down).collect();
         if reached < needed {
             return Some(unknown(self.refusal.map_or_else(
@@ -163,6 +164,13 @@ impl Operation<CoordinatorLayer> for CommitOp {
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.send(step);
         self.judge(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        if let RoundRequest::Commit(round, _) = &self.commit {
+            (self.id, self.tally) = (step.new_op(), step.voters(&round.place, round.n));
+        }
+        Some(self.timer(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -119,7 +119,10 @@ impl CoordinatorStep<'_> {
     }
 
     fn new_ballot(&mut self, place: &Place) -> Ballot {
-        let promised = self.read_register(place).unwrap_or_default().promised;
+        self.ballot_above(self.read_register(place).unwrap_or_default().promised)
+    }
+
+    pub(crate) fn ballot_above(&mut self, promised: Ballot) -> Ballot {
         let rounds = &mut self.coordinators.rounds;
         rounds.ballot_number = rounds.ballot_number.max(promised.number).saturating_add(1);
         let run = if self.is_planted(Planted::BallotReused) {
@@ -135,21 +138,16 @@ impl CoordinatorStep<'_> {
 
     /// A count that needs a majority of a key's homes. Those that are up are noted as asked.
     fn voters(&self, place: &Place, n: u8) -> Tally {
-        let count = self.layout().homes_count(n);
-        let needed = if self.is_planted(Planted::MajorityOfOne) {
-            1
+        let layout = self.layout();
+        let mut tally = if self.is_planted(Planted::StandInVotes) {
+            let up = layout.preference_list(place.partition).filter(|node| self.is_up(*node));
+            Tally::new(up.take(layout.homes_count(n)), majority(layout.homes_count(n)))
+        } else if self.is_planted(Planted::MajorityOfOne) {
+            layout.tally(place.partition, n, |_| 1)
         } else {
-            majority(count)
+            layout.tally(place.partition, n, majority)
         };
-        let keeps_seat = |node: &NodeId| self.is_up(*node) || !self.is_planted(Planted::StandInVotes);
-        let homes: Vec<NodeId> = self
-            .layout()
-            .preference_list(place.partition)
-            .filter(keeps_seat)
-            .take(count)
-            .collect();
-        let mut tally = Tally::new(homes.iter().copied(), needed);
-        for home in homes {
+        for home in tally.homes().collect::<Vec<_>>() {
             tally.set(home, if self.is_up(home) { Vote::Asked } else { Vote::Down });
         }
         tally

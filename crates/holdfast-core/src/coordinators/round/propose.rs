@@ -116,9 +116,10 @@ impl ProposeOp {
     /// Fails the writes that need more homes than can take part.
     fn fail_unavailable(&mut self, step: &mut CoordinatorStep<'_>) {
         let down: Vec<NodeId> = self.tally.with(Vote::Down).chain(self.tally.with(Vote::No)).collect();
-        let (reached, majority) = (self.tally.possible(), self.tally.needed());
+        let votes = self.tally.clone();
         self.fail(step, |write| {
-            let needed = write.w.max(majority);
+            let tally = votes.needing(write.w);
+            let (reached, needed) = (tally.possible(), tally.needed());
             (reached < needed).then(|| WriteFault::Unavailable {
                 needed: needed as u8,
                 reached: reached as u8,
@@ -360,6 +361,10 @@ impl Operation<CoordinatorLayer> for ProposeOp {
         }
         self.send(step);
         self.judge(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        Some(self.next_round(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -12,7 +12,7 @@ use crate::coordinators::{CoordinatorLayer, CoordinatorStep, Origin};
 use crate::ids::NodeId;
 use crate::message::{Envelope, Message, OpId};
 use crate::operation::{Operation, Progress};
-use crate::quorum::{QuorumState, Vote, majority};
+use crate::quorum::{QuorumState, Vote};
 use crate::replica::registers::AwaitedRound;
 use crate::request::{Answer, ClientRequest, ReadFault, Request};
 
@@ -101,7 +101,7 @@ impl StrictReadOp {
     /// Why the wait for a round is in vain.
     fn fault(&self, step: &CoordinatorStep<'_>, round: &AwaitedRound) -> Option<ReadFault> {
         let voters = step.voters(&round.place, step.n_of(round.place.bucket));
-        let needed = majority(voters.homes().len()) as u8;
+        let needed = voters.needed() as u8;
         if voters.verdict() == QuorumState::Unreachable {
             return Some(ReadFault::Unavailable {
                 needed,

@@ -78,7 +78,11 @@ impl RoundWrite {
             uploads: incoming.multipart,
             condition,
             context: put.context,
-            w: usize::from(put.w.unwrap_or(put.settings.w)).min(step.layout().homes_count(put.settings.n)),
+            w: if put.settings.id == SYSTEM_BUCKET {
+                1
+            } else {
+                put.w.unwrap_or(put.settings.w).into()
+            },
             waits_for_all_us: if put.wait_all {
                 step.now.after_ms(u64::from(incoming.deadline_ms) / 2)
             } else {

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use crate::bucket::BucketSettings;
 use crate::condition::WriteCondition;
 use crate::content::Manifest;
+use crate::coordinators::timed_out_write;
 use crate::coordinators::write_lease::{lease_tick_max, with_room};
 use crate::coordinators::{
     CoordinatorLayer, CoordinatorStep, Origin, timed_out_read, unavailable_write, unchanged, unknown, write_fault,
@@ -132,7 +133,7 @@ impl UploadOp {
             UploadStep::Abort { id } => (id, Goal::Abort),
             UploadStep::List { .. } => return None,
         };
-        let homes: Vec<NodeId> = step.layout().homes(place.partition, ask.settings.n).collect();
+        let tally = step.tally(place.partition, &ask.settings, ask.settings.r);
         Some(Self {
             id: step.new_op(),
             origin,
@@ -140,7 +141,7 @@ impl UploadOp {
             settings: ask.settings,
             upload,
             goal,
-            tally: Tally::new(homes, usize::from(ask.settings.r)),
+            tally,
             rows: BTreeMap::new(),
             parts_from: None,
             cut_at: None,
@@ -161,7 +162,7 @@ impl UploadOp {
         place: Place,
         upload: UploadId,
     ) -> Self {
-        let homes: Vec<NodeId> = step.layout().homes(place.partition, settings.n).collect();
+        let tally = step.tally(place.partition, &settings, settings.r);
         Self {
             id: step.new_op(),
             origin: Origin::Internal,
@@ -169,7 +170,7 @@ impl UploadOp {
             settings,
             upload,
             goal: Goal::Expire,
-            tally: Tally::new(homes, usize::from(settings.r)),
+            tally,
             rows: BTreeMap::new(),
             parts_from: None,
             cut_at: None,
@@ -347,10 +348,7 @@ impl UploadOp {
             (_, None) => self.fail(step, WriteFault::NoSuchUpload),
             (Goal::Read, Some(_)) if self.cut_at.is_some() => {
                 self.parts_from = self.cut_at.take();
-                self.id = step.new_op();
-                self.tally = Tally::new(self.tally.homes(), usize::from(self.settings.r));
-                self.ask_all(step);
-                self.judge(step)
+                self.ask_anew(step)
             }
             (Goal::Read, Some(info)) => {
                 let parts = self.parts().into_iter().map(|row| row.part).collect();
@@ -424,8 +422,16 @@ impl UploadOp {
     /// Begins to write rows to W homes.
     fn write(&mut self, step: &mut CoordinatorStep<'_>, rows: Vec<MultipartRow>) -> Progress {
         self.writing = rows;
-        self.id = step.new_op();
-        self.tally = Tally::new(self.tally.homes(), usize::from(self.settings.w));
+        self.ask_anew(step)
+    }
+
+    fn ask_anew(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        let wanted = if self.writing.is_empty() {
+            self.settings.r
+        } else {
+            self.settings.w
+        };
+        (self.id, self.tally) = (step.new_op(), step.tally(self.place.partition, &self.settings, wanted));
         self.refusal = None;
         self.ask_all(step);
         self.judge(step)
@@ -497,6 +503,16 @@ impl Operation<CoordinatorLayer> for UploadOp {
             step.send(home, self.message_for_others(), self.about());
         }
         self.judge(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        if self.answered {
+            return Some(Progress::Done);
+        }
+        if step.is_outlived(self.content_ms) {
+            return Some(self.fail(step, timed_out_write(&self.tally)));
+        }
+        (!self.was_completed).then(|| self.ask_anew(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -484,6 +484,10 @@ impl Operation<GcLayer> for CollectOp {
         }
     }
 
+    fn layout_changed(&mut self, step: &mut GcStep<'_>) -> Option<Progress> {
+        Some(finish_collection(step, retry_ms(step)))
+    }
+
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
         match self.stage {
             Stage::Scan | Stage::Gate => Progress::Until(self.wake_us),

@@ -62,7 +62,7 @@ pub fn decode(head: Bytes, payload: Bytes) -> Result<Envelope, DecodeError> {
     let mut payload = Payload(payload);
     let tag = reader.u8()?;
     let message = match tag {
-        WRITE..=READ_CHUNK_REPLY | ROUND | ROUND_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
+        WRITE..=READ_CHUNK_REPLY | ROUND..=LAYOUT_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
         _ => read_range_message(tag, &mut reader)?,
     };
     reader.finish()?;
@@ -127,6 +127,8 @@ const FIND: u8 = 27;
 const FIND_REPLY: u8 = 28;
 const ROUND: u8 = 29;
 const ROUND_REPLY: u8 = 30;
+const LAYOUT: u8 = 31;
+const LAYOUT_REPLY: u8 = 32;
 
 const fn tag_of(message: &Message) -> u8 {
     match message {
@@ -160,6 +162,8 @@ const fn tag_of(message: &Message) -> u8 {
         Message::FindReply { .. } => FIND_REPLY,
         Message::Round { .. } => ROUND,
         Message::RoundReply { .. } => ROUND_REPLY,
+        Message::Layout { .. } => LAYOUT,
+        Message::LayoutReply { .. } => LAYOUT_REPLY,
     }
 }
 
@@ -309,6 +313,8 @@ fn write_message(to: &mut Encoder, message: &Message) {
         Message::CompareReply { op, result } => write_reply(to, op, result),
         Message::Round { op, ask } => write_reply(to, op, ask),
         Message::RoundReply { op, result } => write_reply(to, op, result),
+        Message::Layout { op, ask } => write_reply(to, op, ask),
+        Message::LayoutReply { op, result } => write_reply(to, op, result),
         Message::GcRequest { .. }
         | Message::GcReply { .. }
         | Message::LeaseRequest { .. }
@@ -442,6 +448,14 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
             id: Field::read(from)?,
             from: from.u32()?,
             length: from.u32()?,
+        },
+        LAYOUT => Message::Layout {
+            op,
+            ask: Field::read(from)?,
+        },
+        LAYOUT_REPLY => Message::LayoutReply {
+            op,
+            result: Field::read(from)?,
         },
         ROUND => Message::Round {
             op,

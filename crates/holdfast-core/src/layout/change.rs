@@ -1,0 +1,247 @@
+//! Which layout follows from an operator's change, and from the end of a change (rules L3, G4).
+//!
+//! **Invariant**: homes change only through a joint layout, and a joint layout keeps its old homes
+//! until it is settled. So every quorum of one layout meets every quorum of the next.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::ids::{NodeId, Partition};
+use crate::layout::rebalance::rebalance;
+use crate::layout::{Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
+use crate::quorum::majority;
+
+/// What an operator wants.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct LayoutChange {
+    /// The layout of which the operator has seen a preview. `None`: any.
+    pub based_on: Option<LayoutStamp>,
+    pub edits: Vec<LayoutEdit>,
+    /// Does without the writes that only removed members hold.
+    pub gives_up: bool,
+    /// Begins a new era without a vote, and gives up as well. The number is random, so that two
+    /// forced layouts differ.
+    pub force: Option<u16>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LayoutEdit {
+    /// A node with a new id, at this address, becomes a spare.
+    Join(Member, String),
+    /// A spare, or a member that is leaving, takes its share of the data.
+    Add(NodeId),
+    /// A member hands its data over, and then leaves.
+    Drain(NodeId),
+    /// A dead member leaves. Its data are copied from the other homes.
+    Remove(NodeId),
+    /// A spare takes the places of a member, which is drained unless it is also removed.
+    Replace {
+        old: NodeId,
+        new: NodeId,
+    },
+    /// The member with this id gets another zone, host or capacity.
+    Update(Member),
+    /// A joint layout returns to its old homes.
+    Cancel,
+    Tune(LayoutSettings),
+}
+
+/// Why a change was not made.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LayoutRefusal {
+    /// Another change came first.
+    Outdated,
+    NoSuchMember(NodeId),
+    /// The edit does not apply to a member in this role.
+    WrongRole(NodeId, MemberRole),
+    NameTaken(String),
+    /// There are too many members, or a name or address is too long.
+    TooLarge,
+    /// No member would hold the data, or none would have a vote.
+    NoMemberLeft,
+    /// The layout is settled, or has given up its old homes.
+    NothingToCancel,
+    /// Only the removed members may hold some writes of these partitions.
+    WouldLoseData(Vec<Partition>),
+    /// A member that should take data is down.
+    IsDown(NodeId),
+    /// A member that should be removed is up, and can be drained instead.
+    IsUp(NodeId),
+    /// This member runs a release whose layout never changes.
+    NeedsUpgrade(NodeId),
+    /// A majority can vote, so there is no reason to force a layout.
+    HasMajority,
+    /// No majority has voted. Nothing has changed.
+    NoMajority,
+    /// The change was proposed, and may still be chosen.
+    Undecided,
+}
+
+/// The N and W of the buckets that exist.
+pub type QuorumsInUse = BTreeSet<(u8, u8)>;
+
+impl Layout {
+    /// The next layout.
+    pub fn changed(&self, change: &LayoutChange, quorums: &QuorumsInUse) -> Result<Self, LayoutRefusal> {
+        if change.based_on.is_some_and(|stamp| stamp != self.stamp) {
+            return Err(LayoutRefusal::Outdated);
+        }
+        let mut next = self.successor();
+        let mut old = next.old.take().unwrap_or_else(|| OldHomes {
+            members: self.serving().cloned().collect(),
+            lists: self.lists.clone(),
+            gives_up: false,
+        });
+        for edit in &change.edits {
+            next.edit(edit, self.old.as_ref())?;
+        }
+        let lost = self.at_risk(&next.with_role(MemberRole::Gone), quorums);
+        old.gives_up |= change.gives_up || change.force.is_some();
+        if !lost.is_empty() && !old.gives_up {
+            return Err(LayoutRefusal::WouldLoseData(lost));
+        }
+        if let Some(random) = change.force {
+            next.stamp.era = ((self.stamp.era >> 16) + 1) << 16 | u32::from(random);
+        }
+        let serving: Vec<Member> = next.serving().cloned().collect();
+        if serving.is_empty() {
+            return Err(LayoutRefusal::NoMemberLeft);
+        }
+        if serving == old.members {
+            next.lists.clone_from(&old.lists);
+        } else if !self.serving().eq(&serving) || next.lists != self.lists {
+            next.lists = rebalance(&next.lists, &serving);
+        }
+        next.old = (next.lists != old.lists).then_some(old);
+        next.forget(&next.with_role(MemberRole::Gone));
+        if next.voters().next().is_none() {
+            return Err(LayoutRefusal::NoMemberLeft);
+        }
+        if !Self::is_storable(&next.members, next.partition_bits) {
+            return Err(LayoutRefusal::TooLarge);
+        }
+        Ok(next)
+    }
+
+    /// The partitions in which these members may hold the only copies of a write.
+    #[must_use]
+    pub fn at_risk(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> Vec<Partition> {
+        // A member that is leaving may still hold chunks of any partition.
+        let is_former_home =
+            |node: &&NodeId| self.role(**node) == Some(MemberRole::Leaving) && !self.was_serving(**node);
+        let former_homes = gone.iter().filter(is_former_home).count();
+        let is_at_risk = |partition: &Partition| {
+            quorums.iter().any(|(n, w)| {
+                let homes = self.old_list(*partition, *n);
+                let lost = homes.iter().filter(|home| gone.contains(home)).count() + former_homes;
+                lost >= usize::from(*w).clamp(1, majority(homes.len()))
+            })
+        };
+        self.partitions().filter(is_at_risk).collect()
+    }
+
+    /// The next layout, once the new homes are filled.
+    pub(crate) fn settled(&self) -> Self {
+        let mut next = self.successor();
+        next.old = None;
+        next.forget(&self.with_role(MemberRole::Gone));
+        next
+    }
+
+    /// The next layout, once these members have handed over all that they held.
+    pub(crate) fn without(&self, empty: &[NodeId]) -> Self {
+        let mut next = self.successor();
+        next.forget(empty);
+        next
+    }
+
+    fn successor(&self) -> Self {
+        let mut next = self.clone();
+        next.stamp.epoch += 1;
+        next
+    }
+
+    fn was_serving(&self, node: NodeId) -> bool {
+        self.old.as_ref().is_some_and(|old| old.lists[0].contains(&node))
+    }
+
+    /// Takes members out of the table, unless they are old homes.
+    fn forget(&mut self, nodes: &[NodeId]) {
+        for node in nodes {
+            if !self.was_serving(*node) {
+                self.members.retain(|member| member.id != *node);
+                self.roles.remove(node);
+                self.addresses.remove(node);
+            }
+        }
+    }
+
+    fn edit(&mut self, edit: &LayoutEdit, old_homes: Option<&OldHomes>) -> Result<(), LayoutRefusal> {
+        use MemberRole::{Gone, Leaving, Serving, Spare};
+        match edit {
+            LayoutEdit::Join(_, address) if address.len() > PLACE_NAME_BYTES_MAX => {
+                return Err(LayoutRefusal::TooLarge);
+            }
+            // A node asks again if the answer was lost.
+            LayoutEdit::Join(member, _) if self.role(member.id).is_some() => {}
+            LayoutEdit::Join(member, address) => {
+                self.put_member(member)?;
+                self.roles.insert(member.id, Spare);
+                self.addresses
+                    .extend((!address.is_empty()).then(|| (member.id, address.clone())));
+            }
+            LayoutEdit::Add(node) => self.set_role(*node, &[Spare, Leaving], Serving)?,
+            LayoutEdit::Drain(node) => self.set_role(*node, &[Serving, Spare], Leaving)?,
+            LayoutEdit::Remove(node) => self.set_role(*node, &[Serving, Spare, Leaving, Gone], Gone)?,
+            LayoutEdit::Replace { old, new } => {
+                if self.role(*old) != Some(Gone) {
+                    self.set_role(*old, &[Serving], Leaving)?;
+                }
+                self.set_role(*new, &[Spare], Serving)?;
+                for place in self.lists.iter_mut().flatten().filter(|place| **place == *old) {
+                    *place = *new;
+                }
+            }
+            LayoutEdit::Update(member) => {
+                self.role(member.id).ok_or(LayoutRefusal::NoSuchMember(member.id))?;
+                self.put_member(member)?;
+            }
+            LayoutEdit::Cancel => {
+                let old = old_homes
+                    .filter(|old| !old.gives_up)
+                    .ok_or(LayoutRefusal::NothingToCancel)?;
+                for node in self.with_role(Serving) {
+                    self.roles.insert(node, Spare);
+                }
+                for member in &old.members {
+                    self.put_member(member)?;
+                    self.roles.remove(&member.id);
+                }
+                self.lists.clone_from(&old.lists);
+            }
+            LayoutEdit::Tune(settings) => self.settings = *settings,
+        }
+        Ok(())
+    }
+
+    fn put_member(&mut self, member: &Member) -> Result<(), LayoutRefusal> {
+        self.members.retain(|other| other.id != member.id);
+        if self.members.iter().any(|other| other.name == member.name) {
+            return Err(LayoutRefusal::NameTaken(member.name.clone()));
+        }
+        self.members.push(member.clone());
+        self.members.sort_by_key(|member| member.id);
+        Ok(())
+    }
+
+    fn set_role(&mut self, node: NodeId, from: &[MemberRole], to: MemberRole) -> Result<(), LayoutRefusal> {
+        let role = self.role(node).ok_or(LayoutRefusal::NoSuchMember(node))?;
+        if !from.contains(&role) {
+            return Err(LayoutRefusal::WrongRole(node, role));
+        }
+        self.roles.insert(node, to);
+        self.roles.retain(|_, role| *role != MemberRole::Serving);
+        Ok(())
+    }
+}

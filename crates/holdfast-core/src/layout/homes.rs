@@ -1,0 +1,106 @@
+//! The homes of a partition. A settled layout has one set of them. A joint layout has the old and
+//! the new homes, and a request needs a quorum of each (rules B2, L3).
+
+use alloc::vec::Vec;
+
+use crate::ids::{NodeId, Partition};
+use crate::layout::{Layout, MemberRole};
+use crate::quorum::{Tally, majority};
+
+/// The N of the registry. Members that serve no data hold it as well, but count in no quorum.
+pub const N_ALL: u8 = u8::MAX;
+
+fn first_places(lists: &[Vec<NodeId>], partition: Partition, n: u8) -> &[NodeId] {
+    let list = &lists[usize::from(partition.0) % lists.len()];
+    &list[..usize::from(n.max(1)).min(list.len())]
+}
+
+impl Layout {
+    /// How many homes a key has in a bucket with this `n`, once the layout is settled (rule B2).
+    #[must_use]
+    pub fn homes_count(&self, n: u8) -> usize {
+        self.new_homes(Partition(0), n).len()
+    }
+
+    /// The preference list of a partition: all members, best first.
+    pub fn preference_list(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
+        let serving = &self.lists[usize::from(partition.0) % self.lists.len()];
+        serving.iter().chain(self.roles.keys()).copied()
+    }
+
+    /// The homes that a partition has once the layout is settled.
+    #[must_use]
+    pub fn new_homes(&self, partition: Partition, n: u8) -> &[NodeId] {
+        first_places(&self.lists, partition, n)
+    }
+
+    /// The homes that hold what earlier layouts acknowledged. In a settled layout: all homes.
+    pub fn old_homes(&self, partition: Partition, n: u8) -> impl Iterator<Item = NodeId> + '_ {
+        let homes = self.old_list(partition, n).iter().copied();
+        homes.filter(|home| !(self.gives_up() && self.role(*home) == Some(MemberRole::Gone)))
+    }
+
+    /// The old homes, with those that were given up.
+    pub(crate) fn old_list(&self, partition: Partition, n: u8) -> &[NodeId] {
+        first_places(self.old.as_ref().map_or(&self.lists, |old| &old.lists), partition, n)
+    }
+
+    /// All nodes that store the keys of a partition in a bucket with this `n`, the old homes first.
+    pub fn homes(&self, partition: Partition, n: u8) -> impl Iterator<Item = NodeId> + '_ {
+        let old = self.old_list(partition, n);
+        let new = if self.is_joint() {
+            self.new_homes(partition, n)
+        } else {
+            &[]
+        };
+        let others = self.roles.keys().filter(move |_| n == N_ALL);
+        let further = new.iter().chain(others).filter(|node| !old.contains(node));
+        self.old_homes(partition, n).chain(further.copied())
+    }
+
+    /// Whether a node is a home of a partition in a bucket with this `n`.
+    #[must_use]
+    pub fn is_home(&self, node: NodeId, partition: Partition, n: u8) -> bool {
+        self.homes(partition, n).any(|home| home == node)
+    }
+
+    /// The members that choose the next layout (rule L2). They are the old ones, so that they can
+    /// cancel a change whose new members have died.
+    pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.old_homes(Partition(0), N_ALL)
+    }
+
+    /// A count of the answers of the homes. `needed` says how many a set of a given size must give.
+    pub fn tally(&self, partition: Partition, n: u8, needed: impl Fn(usize) -> usize) -> Tally {
+        let new = self.new_homes(partition, n);
+        if !self.is_joint() && n != N_ALL {
+            return Tally::new(new.iter().copied(), needed(new.len()));
+        }
+        let old: Vec<NodeId> = self.old_homes(partition, n).collect();
+        let old_needed = needed(self.old_list(partition, n).len());
+        Tally::joint(self.homes(partition, n), [(&old, old_needed), (new, needed(new.len()))])
+    }
+
+    /// Whether a node must copy these keys from the old homes before the layout is settled (rule L5).
+    /// Where the set shrinks, a write may lie on too few of the homes that stay.
+    pub(crate) fn must_fill(&self, node: NodeId, partition: Partition, n: u8) -> bool {
+        let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
+        new.contains(&node) && (!old.contains(&node) || new.len() < old.len())
+    }
+
+    /// So many old homes include one of every majority.
+    pub(crate) fn sources_needed(&self, n: u8) -> usize {
+        let count = self.old_list(Partition(0), n).len();
+        count - majority(count) + 1
+    }
+
+    /// Whether the new homes may take over the keys of buckets with this `n` (rule L3).
+    pub(crate) fn may_settle(&self, n: u8, is_filled: impl Fn(NodeId) -> bool) -> bool {
+        self.partitions().all(|partition| {
+            let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
+            let filled = new.iter().filter(|home| is_filled(**home)).count();
+            new.iter().all(|home| old.contains(home) || is_filled(*home))
+                && (new.len() >= old.len() || filled >= majority(new.len()))
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! What format 2 of a layout has after its members (rules L1, L8). docs/format.md draws it.
+//!
+//! The lists of a changed layout depend on its history, so they are stored. Only the node that
+//! proposes a layout computes them.
+
+use alloc::vec::Vec;
+
+use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::ids::NodeId;
+use crate::layout::encode::{read_members, write_members};
+use crate::layout::{Layout, LayoutDecodeError, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
+
+const ROLES: [MemberRole; 4] = [
+    MemberRole::Serving,
+    MemberRole::Spare,
+    MemberRole::Leaving,
+    MemberRole::Gone,
+];
+
+const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
+    what: "preference list",
+};
+
+impl Layout {
+    pub(super) fn write_stored_lists(&self, to: &mut Encoder) {
+        for member in &self.members {
+            to.u8(self.roles.get(&member.id).map_or(0, |role| *role as u8));
+            to.str(self.address(member.id).unwrap_or_default());
+        }
+        to.u64(self.settings.move_bytes_per_s);
+        to.u64(self.settings.replace_after_ms);
+        write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
+        to.flag(self.is_joint());
+        if let Some(old) = &self.old {
+            to.flag(old.gives_up);
+            write_members(to, &old.members);
+            write_lists(to, &old.lists, &old.members);
+        }
+    }
+
+    pub(super) fn read_stored_lists(&mut self, from: &mut Decoder<'_>) -> Result<(), LayoutDecodeError> {
+        for member in &self.members {
+            let tag = from.u8()?;
+            let role = *ROLES.get(usize::from(tag)).ok_or(DecodeError::BadTag {
+                what: "role of a member",
+                tag,
+            })?;
+            self.roles
+                .extend((role != MemberRole::Serving).then_some((member.id, role)));
+            let address = from.str("address of a member", PLACE_NAME_BYTES_MAX)?;
+            self.addresses
+                .extend((!address.is_empty()).then_some((member.id, address)));
+        }
+        (self.settings.move_bytes_per_s, self.settings.replace_after_ms) = (from.u64()?, from.u64()?);
+        self.lists = self.read_lists(from, &self.serving().cloned().collect::<Vec<_>>())?;
+        if from.flag("joint layout")? {
+            let (gives_up, members) = (from.flag("giving up")?, read_members(from)?);
+            let lists = self.read_lists(from, &members)?;
+            self.old = Some(OldHomes {
+                members,
+                lists,
+                gives_up,
+            });
+        }
+        Ok(())
+    }
+
+    /// Each list must name each of these members once.
+    fn read_lists(&self, from: &mut Decoder<'_>, members: &[Member]) -> Result<Vec<Vec<NodeId>>, DecodeError> {
+        if members.is_empty() || members.iter().any(|member| self.role(member.id).is_none()) {
+            return Err(BAD_LISTS);
+        }
+        let read_list = |_| {
+            let mut unlisted: Vec<Option<NodeId>> = members.iter().map(|member| Some(member.id)).collect();
+            let take = |index: &u8| {
+                unlisted
+                    .get_mut(usize::from(*index))
+                    .and_then(Option::take)
+                    .ok_or(BAD_LISTS)
+            };
+            from.raw(members.len())?.iter().map(take).collect()
+        };
+        (0..1_u32 << self.partition_bits).map(read_list).collect()
+    }
+}
+
+fn write_lists(to: &mut Encoder, lists: &[Vec<NodeId>], members: &[Member]) {
+    for node in lists.iter().flatten() {
+        to.u8(members.partition_point(|member| member.id < *node) as u8);
+    }
+}

@@ -1,0 +1,224 @@
+//! Chooses the next layout by one run of Paxos among the voters of this one (rule L2).
+//!
+//! **Invariant**: a ballot's votes count for the life of a vote, which a member with a lost disk
+//! waits out.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+
+use crate::effect::{ClientToken, Effect};
+use crate::ids::NodeId;
+use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use crate::layout_change::{LayoutLayer, LayoutStep, plan};
+use crate::layout_message::{LayoutReply, LayoutRequest};
+use crate::message::{Message, OpId};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::quorum::majority;
+use crate::random::SeededRandom;
+use crate::register::Ballot;
+
+/// How long a choice is tried, in milliseconds.
+const CHOOSE_MS: u64 = 15_000;
+/// A voter finishes a choice by itself after this long, in microseconds.
+const FINISH_AFTER_US: u64 = 3_000_000;
+/// The longest pause after a higher ballot was met, in microseconds.
+const BACKOFF_US_MAX: u32 = 500_000;
+
+enum ChoicePhase {
+    Paused,
+    /// With the accepted proposal of the highest ballot so far.
+    Preparing(Option<(Ballot, Arc<Layout>)>),
+    Accepting(Arc<Layout>),
+    /// This node is storing the chosen layout.
+    Chosen,
+}
+
+pub(crate) struct ChooseOp {
+    id: OpId,
+    operator: Option<(ClientToken, LayoutChange)>,
+    /// What is proposed unless a voter has accepted another layout.
+    own: Arc<Layout>,
+    is_own_proposed: bool,
+    phase: ChoicePhase,
+    ballot: Ballot,
+    votes: BTreeSet<NodeId>,
+    prepared_us: u64,
+    wake_us: u64,
+    deadline_us: u64,
+}
+
+impl ChooseOp {
+    /// Begins an operator's change.
+    pub(crate) fn request(step: &mut LayoutStep<'_>, token: ClientToken, change: LayoutChange) {
+        match plan(step.layout(), step.membership, step.registry(), &change) {
+            Ok(layout) => Self::spawn(step, layout, Some((token, change))),
+            Err(refusal) => step.effects.push(Effect::LayoutAnswer(token, Err(refusal))),
+        }
+    }
+
+    pub(super) fn propose(step: &mut LayoutStep<'_>, layout: Layout) {
+        Self::spawn(step, layout, None);
+    }
+
+    /// An accepted layout may be chosen although its proposer has died.
+    pub(super) fn finish_if_overdue(step: &mut LayoutStep<'_>) {
+        let (now_us, accepted) = (step.now.mono_us, step.layouts().vote.accepted.clone());
+        let since_us = step.work.accepted_us.take().unwrap_or(now_us);
+        let Some((_, layout)) = accepted else { return };
+        step.work.accepted_us = Some(since_us);
+        if since_us + FINISH_AFTER_US <= now_us && step.work.steering == 0 {
+            Self::propose(step, Layout::clone(&layout));
+        }
+    }
+
+    fn spawn(step: &mut LayoutStep<'_>, own: Layout, operator: Option<(ClientToken, LayoutChange)>) {
+        let op = Self {
+            id: step.new_op(),
+            operator,
+            own: Arc::new(own),
+            is_own_proposed: false,
+            phase: ChoicePhase::Paused,
+            ballot: Ballot::default(),
+            votes: BTreeSet::new(),
+            prepared_us: 0,
+            wake_us: 0,
+            deadline_us: step.now.after_ms(CHOOSE_MS),
+        };
+        step.work.steering += 1;
+        step.begun.push(Box::new(op));
+    }
+
+    fn prepare(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let seen = self.ballot.max(step.layouts().vote.promised);
+        (self.ballot, self.prepared_us) = (step.ballot_above(seen), step.now.mono_us);
+        self.enter(step, ChoicePhase::Preparing(None))
+    }
+
+    fn enter(&mut self, step: &mut LayoutStep<'_>, phase: ChoicePhase) -> Progress {
+        (self.id, self.phase) = (step.new_op(), phase);
+        self.votes.clear();
+        self.send(step)
+    }
+
+    fn send(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        self.wake_us = step.now.after_ms(RESEND_MS);
+        let ask = match &self.phase {
+            ChoicePhase::Preparing(_) => LayoutRequest::Prepare(self.ballot),
+            ChoicePhase::Accepting(layout) => LayoutRequest::Accept(self.ballot, layout.clone()),
+            ChoicePhase::Paused | ChoicePhase::Chosen => return Progress::Until(self.wake_us),
+        };
+        for voter in step.layout().voters() {
+            if step.is_up(voter) && !self.votes.contains(&voter) {
+                step.ask_about_layout(voter, self.id, ask.clone());
+            }
+        }
+        Progress::Until(self.wake_us)
+    }
+
+    /// Members that miss this learn of the layout by the stamp of a later message.
+    fn publish(&mut self, step: &mut LayoutStep<'_>, layout: &Arc<Layout>) -> Progress {
+        for member in step.layout().members() {
+            step.ask_about_layout(member.id, self.id, LayoutRequest::Adopt(layout.clone()));
+        }
+        self.enter(step, ChoicePhase::Chosen)
+    }
+
+    fn have_votes_expired(&self, step: &LayoutStep<'_>) -> bool {
+        step.now.mono_us > self.prepared_us + step.config.vote_life_ms() * 1_000
+    }
+
+    fn finish(&self, step: &mut LayoutStep<'_>, result: Result<LayoutStamp, LayoutRefusal>) -> Progress {
+        step.work.steering -= 1;
+        if let Some((token, _)) = self.operator {
+            step.effects.push(Effect::LayoutAnswer(token, result));
+        }
+        Progress::Done
+    }
+}
+
+impl Operation<LayoutLayer> for ChooseOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        if self.own.era() == step.layout().era() {
+            return self.prepare(step);
+        }
+        // A forced layout has no vote.
+        self.is_own_proposed = true;
+        self.publish(step, &self.own.clone())
+    }
+
+    fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
+        let Message::LayoutReply {
+            result: Ok(LayoutReply::Vote(vote)),
+            ..
+        } = message
+        else {
+            return Progress::Until(self.wake_us);
+        };
+        if vote.promised > self.ballot || self.have_votes_expired(step) {
+            let pause_us = SeededRandom::new(step.config.gossip_seed ^ self.id.0).below(BACKOFF_US_MAX);
+            (self.id, self.ballot, self.phase) = (step.new_op(), vote.promised, ChoicePhase::Paused);
+            self.wake_us = step.now.after_us(pause_us.into());
+            return Progress::Until(self.wake_us);
+        }
+        self.votes.insert(from);
+        if let ChoicePhase::Preparing(highest) = &mut self.phase {
+            *highest = highest
+                .take()
+                .into_iter()
+                .chain(vote.accepted)
+                .max_by_key(|(ballot, _)| *ballot);
+        }
+        if self.votes.len() < majority(step.layout().voters().count()) {
+            return Progress::Until(self.wake_us);
+        }
+        match &self.phase {
+            ChoicePhase::Preparing(highest) => {
+                let layout = highest.as_ref().map_or(&self.own, |(_, layout)| layout).clone();
+                self.is_own_proposed |= highest.is_none();
+                self.enter(step, ChoicePhase::Accepting(layout))
+            }
+            ChoicePhase::Accepting(layout) => self.publish(step, &layout.clone()),
+            ChoicePhase::Paused | ChoicePhase::Chosen => Progress::Until(self.wake_us),
+        }
+    }
+
+    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        if step.now.mono_us >= self.deadline_us {
+            let refusal = if self.is_own_proposed {
+                LayoutRefusal::Undecided
+            } else {
+                LayoutRefusal::NoMajority
+            };
+            return self.finish(step, Err(refusal));
+        }
+        match self.phase {
+            ChoicePhase::Paused => self.prepare(step),
+            _ => self.send(step),
+        }
+    }
+
+    fn peer_down(&mut self, _: &mut LayoutStep<'_>, _: NodeId) -> Progress {
+        Progress::Until(self.wake_us)
+    }
+
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+        let layout = step.layout();
+        let result = match &*self.own {
+            own if own == layout => Ok(layout.stamp()),
+            // This node has skipped the layout that would tell.
+            own if self.is_own_proposed && own.stamp() != layout.stamp() => Err(LayoutRefusal::Undecided),
+            _ => {
+                if let Some((token, change)) = self.operator.take() {
+                    Self::request(step, token, change);
+                }
+                Err(LayoutRefusal::Outdated)
+            }
+        };
+        Some(self.finish(step, result))
+    }
+}

@@ -1,0 +1,226 @@
+//! Copies to a new home the rows and registers that one old home holds for it (rule L5).
+//!
+//! One pass is enough. The source answers only in the joint layout, so it takes no more writes of
+//! earlier ones, and later writes reach the new homes by themselves. Sources follow each other, and
+//! only rows that differ are fetched, so each row travels once.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::ids::NodeId;
+use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::layout_message::{LayoutReply, LayoutRequest};
+use crate::message::{Message, OpId, RangeRows, Refusal};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::place::bucket_of_row;
+use crate::planted::Planted;
+use crate::replica::fingerprints::COMPARED_SPACES;
+use crate::replica::step::About;
+use crate::round_message::{RegisterCursor, RegisterPage, RoundReply, RoundRequest};
+
+/// Questions without a useful answer after which the next source is tried.
+const ATTEMPTS_MAX: u32 = 10;
+
+enum FillStage {
+    /// After a lost disk: whether the source is choosing a next layout (rule S2).
+    Vote,
+    /// The number of a space, and the key at which its digests go on.
+    Digests(usize, Vec<u8>),
+    /// The rows of a page that differ.
+    Rows(usize, RangeRows),
+    Registers(RegisterCursor),
+    Done,
+}
+
+pub(super) struct FillOp {
+    id: OpId,
+    source: NodeId,
+    stage: FillStage,
+    attempts: u32,
+    begun_us: u64,
+    wake_us: u64,
+}
+
+impl FillOp {
+    pub(super) fn spawn_if_needed(step: &mut LayoutStep<'_>) {
+        if step.work.stats.filling_from.is_some() || !step.may_fill_at(step.now.mono_us) {
+            return;
+        }
+        let sources = step.sources_to_fill_from();
+        step.work.stats.sources_left = sources.len();
+        let up = sources.iter().copied().filter(|source| step.is_up(*source));
+        let Some(source) = up.min_by_key(|source| Some(*source) <= step.work.last_source) else {
+            if !step.work.is_handing_over {
+                step.work.stats.waits_for = sources.first().copied();
+            }
+            return step.end_filling_if_full();
+        };
+        let stage = match (step.disk_trust().is_filling(), step.layout().is_joint()) {
+            (false, _) => FillStage::Digests(0, Vec::new()),
+            // An older release has never voted.
+            (true, false) if step.membership.has_fixed_layout(source) => FillStage::Done,
+            (true, _) => FillStage::Vote,
+        };
+        (step.work.last_source, step.work.stats.filling_from) = (Some(source), Some((source, 0)));
+        let op = Self {
+            id: step.new_op(),
+            source,
+            stage,
+            attempts: 0,
+            begun_us: step.now.mono_us,
+            wake_us: 0,
+        };
+        step.begun.push(Box::new(op));
+    }
+
+    /// The next stage, and the bytes that were moved. `None`: the question is repeated later.
+    fn take(&self, step: &mut LayoutStep<'_>, reply: LayoutReply) -> Option<(FillStage, u64)> {
+        match (&self.stage, reply) {
+            (FillStage::Vote, LayoutReply::Report(report)) => {
+                step.copy_layout_promise(&report);
+                if report.is_choosing && !step.is_planted(Planted::LostDiskIgnoresChoice) {
+                    return None;
+                }
+                Some((
+                    if step.layout().is_joint() {
+                        FillStage::Digests(0, Vec::new())
+                    } else {
+                        FillStage::Done
+                    },
+                    0,
+                ))
+            }
+            (FillStage::Digests(at, _), LayoutReply::Digests(mut page)) => {
+                page.rows
+                    .retain(|(key, digest)| !step.holds_row(COMPARED_SPACES[*at], key, *digest));
+                if let (0, Some((partition, _))) = (at, bucket_of_row(&page.to)) {
+                    step.work.stats.filling_from = Some((self.source, partition.0));
+                }
+                Some((stage_for(*at, page), 0))
+            }
+            (FillStage::Rows(at, page), LayoutReply::Rows(moved)) => {
+                step.merge_moved(&moved).ok()?;
+                step.work.stats.rows_moved += moved.key_count;
+                let rows = page.rows.get(moved.key_count as usize..)?.to_vec();
+                Some((
+                    stage_for(
+                        *at,
+                        RangeRows {
+                            rows,
+                            to: page.to.clone(),
+                        },
+                    ),
+                    moved.bytes(),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    fn take_registers(&self, step: &mut LayoutStep<'_>, mut page: RegisterPage) -> FillStage {
+        page.registers.retain(|(place, _)| {
+            step.is_filled_by(step.me(), self.source, place.partition, step.known_n(place.bucket))
+                && !step.is_planted(Planted::RegistersNotMoved)
+        });
+        let next = page.next.take();
+        step.merge_register_page(page);
+        next.map_or(FillStage::Done, FillStage::Registers)
+    }
+
+    fn finish(&self, step: &mut LayoutStep<'_>, is_copied: bool) -> Progress {
+        (step.work.stats.filling_from, step.work.stats.waits_for) = (None, (!is_copied).then_some(self.source));
+        if is_copied && step.may_fill_at(self.begun_us) {
+            step.note_filled_from(self.source);
+            Self::spawn_if_needed(step);
+        }
+        Progress::Done
+    }
+}
+
+/// What follows when these rows of a page are still to be fetched.
+fn stage_for(at: usize, page: RangeRows) -> FillStage {
+    if !page.rows.is_empty() {
+        FillStage::Rows(at, page)
+    } else if !page.to.is_empty() {
+        FillStage::Digests(at, page.to)
+    } else if at + 1 < COMPARED_SPACES.len() {
+        FillStage::Digests(at + 1, Vec::new())
+    } else {
+        FillStage::Registers(RegisterCursor::default())
+    }
+}
+
+impl Operation<LayoutLayer> for FillOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn is_background(&self) -> bool {
+        true
+    }
+
+    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        self.timer(step)
+    }
+
+    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        self.attempts += 1;
+        self.wake_us = step.now.after_ms(RESEND_MS);
+        let ask = match &self.stage {
+            _ if self.attempts > ATTEMPTS_MAX => return self.finish(step, false),
+            FillStage::Done => return self.finish(step, true),
+            FillStage::Vote => LayoutRequest::Report,
+            FillStage::Digests(at, from) => LayoutRequest::Digests(
+                COMPARED_SPACES[*at],
+                RangeRows {
+                    rows: Vec::new(),
+                    to: from.clone(),
+                },
+            ),
+            FillStage::Rows(at, page) => LayoutRequest::Fetch(COMPARED_SPACES[*at], page.clone()),
+            FillStage::Registers(cursor) => {
+                step.ask_home(
+                    self.source,
+                    self.id,
+                    &RoundRequest::Copy(cursor.clone()),
+                    About::default(),
+                );
+                return Progress::Until(self.wake_us);
+            }
+        };
+        step.ask_about_layout(self.source, self.id, ask);
+        Progress::Until(self.wake_us)
+    }
+
+    fn reply(&mut self, step: &mut LayoutStep<'_>, _: NodeId, message: Message) -> Progress {
+        let next = match message {
+            Message::LayoutReply { result: Ok(reply), .. } => self.take(step, reply),
+            Message::LayoutReply {
+                result: Err(Refusal::Abstains),
+                ..
+            } => return self.finish(step, false),
+            Message::RoundReply {
+                result: Ok(RoundReply::Page(page)),
+                ..
+            } if !step.storage.is_exhausted() => Some((self.take_registers(step, *page), 0)),
+            _ => None,
+        };
+        if let Some((stage, bytes)) = next {
+            (self.id, self.stage, self.attempts, self.wake_us) = (step.new_op(), stage, 0, step.throttle(bytes));
+        }
+        Progress::Until(self.wake_us)
+    }
+
+    fn peer_down(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
+        if node == self.source {
+            self.finish(step, false)
+        } else {
+            Progress::Until(self.wake_us)
+        }
+    }
+
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+        step.work.stats.filling_from = None;
+        Some(Progress::Done)
+    }
+}

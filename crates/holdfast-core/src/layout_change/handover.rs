@@ -1,0 +1,489 @@
+//! Brings what this node holds to the homes of a new layout (rules H2, L5): first hints, and once the
+//! layout is settled, rows and chunks. It walks the disk again and again until nothing is left.
+//!
+//! Each page of the walk is offered to its homes, which say what they lack. A chunk is sent by the
+//! first home that holds it, so it travels once and all members share the work.
+//!
+//! **Invariant**: a former home drops a row or chunk only when every present home has synced it.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use crate::anti_entropy::push_chunk::PushChunk;
+use crate::fingerprint::Digest;
+use crate::ids::{BucketId, NodeId, Partition};
+use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::layout_message::{LayoutReply, LayoutRequest};
+use crate::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
+use crate::operation::{Operation, Progress, RESEND_MS};
+use crate::place::bucket_of_row;
+use crate::planted::Planted;
+use crate::replica::chunks::ChunkWaiter;
+use crate::replica::fingerprints::COMPARED_SPACES;
+use crate::replica::garbage_index::CHUNKS_AT_ONCE;
+use crate::replica::layouts::HandoverStage;
+use crate::replica::moved_rows::UNREADABLE;
+use crate::replica::ranges::{after_key, chunk_key, last_chunk_before, parse_chunk_key};
+use crate::storage::{ChunkWriteError, ReadError, Space};
+
+/// What a walk looks through, in this order. Registers go before their rows, because a register
+/// without its row looks damaged.
+const WALK: [(HandoverStage, ComparisonSubject); 9] = [
+    (HandoverStage::Hints, ComparisonSubject::Rows(Space::Hints)),
+    (HandoverStage::Hints, ComparisonSubject::Rows(Space::ChunkHints)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Proposals)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Registers)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Receipts)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Rows)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Uploads)),
+    (HandoverStage::Rows, ComparisonSubject::Rows(Space::Parts)),
+    (HandoverStage::Chunks, ComparisonSubject::Chunks),
+];
+
+/// A question is asked this often in one walk.
+const ATTEMPTS_MAX: u32 = 4;
+/// How long a chunk may take to be read, sent or removed, in milliseconds.
+const CHUNK_WAIT_MS: u64 = 5_000;
+/// After so many walks without progress, this node also sends the chunks that another home should.
+const STALLED_WALKS_MAX: u32 = 4;
+
+/// A row or chunk of the present page.
+struct Offer {
+    key: Vec<u8>,
+    digest: Digest,
+    /// Of a chunk.
+    bytes: u64,
+    /// Each home, and whether it holds this. `None`: it has not answered.
+    homes: Vec<(NodeId, Option<bool>)>,
+}
+
+impl Offer {
+    fn is_for(&self, node: NodeId) -> bool {
+        self.homes.iter().any(|(home, _)| *home == node)
+    }
+
+    fn note(&mut self, node: NodeId, holds: bool) {
+        self.homes
+            .iter_mut()
+            .filter(|(home, _)| *home == node)
+            .for_each(|(_, known)| *known = Some(holds));
+    }
+}
+
+#[derive(Clone, Copy)]
+enum PageTask {
+    Offer(NodeId),
+    PlanSends,
+    /// The number of an offer.
+    Send(NodeId, usize),
+    Drop,
+}
+
+/// One walk through the disk.
+#[derive(Default)]
+struct Walk {
+    /// The position in [`WALK`], and the next key there. `None`: that space is finished.
+    at: usize,
+    from: Option<Vec<u8>>,
+    /// Rows and chunks that must be looked at again.
+    left: u64,
+    unsent_bytes: u64,
+    has_sent: bool,
+    waits_for: Option<NodeId>,
+    strays_written: u64,
+    begun_us: u64,
+}
+
+#[derive(Default)]
+pub(super) struct HandoverOp {
+    id: OpId,
+    walk: Walk,
+    /// What the walk before has left. The first walk sends no chunks and only counts their bytes.
+    left_before: Option<u64>,
+    stalled_walks: u32,
+    offers: Vec<Offer>,
+    tasks: VecDeque<PageTask>,
+    chunk: Option<PushChunk>,
+    attempts: u32,
+    wake_us: u64,
+}
+
+impl HandoverOp {
+    pub(super) fn spawn_if_needed(step: &mut LayoutStep<'_>) {
+        if !step.work.is_handing_over && Self::is_due(step, step.layouts().handover) {
+            step.work.is_handing_over = true;
+            step.begun.push(Box::new(Self::default()));
+        }
+    }
+
+    fn is_due(step: &LayoutStep<'_>, stage: HandoverStage) -> bool {
+        stage == HandoverStage::Hints || stage != HandoverStage::Done && !step.layout().is_joint()
+    }
+
+    const fn what(&self) -> ComparisonSubject {
+        WALK[self.walk.at].1
+    }
+
+    const fn wait_until(&mut self, wake_us: u64) -> Progress {
+        self.wake_us = wake_us;
+        Progress::Until(wake_us)
+    }
+
+    fn begin_walk(&mut self, step: &mut LayoutStep<'_>, begun_us: u64) -> Progress {
+        let state = step.layouts();
+        let Some(at) = WALK
+            .iter()
+            .position(|(stage, _)| *stage == state.handover && Self::is_due(step, *stage))
+        else {
+            return Self::finish(step);
+        };
+        self.walk = Walk {
+            at,
+            from: Some(Vec::new()),
+            strays_written: state.strays_written,
+            begun_us,
+            ..Walk::default()
+        };
+        self.id = step.new_op();
+        self.wait_until(begun_us)
+    }
+
+    const fn finish(step: &mut LayoutStep<'_>) -> Progress {
+        (
+            step.work.is_handing_over,
+            step.work.stats.bytes_left,
+            step.work.stats.waits_for,
+        ) = (false, 0, None);
+        Progress::Done
+    }
+
+    fn next_space(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let (walk, now_us) = (&mut self.walk, step.now.mono_us);
+        let next = WALK.get(walk.at + 1).map_or(HandoverStage::Done, |(stage, _)| *stage);
+        if walk.left == 0 && (next <= HandoverStage::Rows || walk.strays_written == step.layouts().strays_written) {
+            step.set_handover(next);
+        }
+        if Self::is_due(step, next) {
+            (walk.at, walk.from) = (walk.at + 1, Some(Vec::new()));
+            return self.wait_until(now_us);
+        }
+        (step.work.stats.bytes_left, step.work.stats.waits_for) = (walk.unsent_bytes, walk.waits_for);
+        let left_before = self.left_before.replace(walk.left);
+        self.stalled_walks = if left_before.is_some_and(|before| before <= walk.left) {
+            self.stalled_walks + 1
+        } else {
+            0
+        };
+        // Walks that only wait for other members take a fifth of the time at most.
+        let waiting_us = if walk.has_sent || left_before.is_none() {
+            0
+        } else {
+            4 * (now_us - walk.begun_us)
+        };
+        self.begin_walk(
+            step,
+            now_us + waiting_us.max(500_000 << self.stalled_walks.min(STALLED_WALKS_MAX)),
+        )
+    }
+
+    fn next_page(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let Some(from) = self.walk.from.take() else {
+            return self.next_space(step);
+        };
+        match self.what() {
+            ComparisonSubject::Rows(space) => self.read_rows(step, space, &from),
+            ComparisonSubject::Chunks => self.read_chunks(step, &from),
+        }
+        if !self.offers.is_empty() {
+            let homes: BTreeSet<NodeId> = self
+                .offers
+                .iter()
+                .flat_map(|offer| &offer.homes)
+                .map(|(home, _)| *home)
+                .collect();
+            self.tasks
+                .extend(homes.into_iter().filter(|home| *home != step.me()).map(PageTask::Offer));
+            self.tasks.push_back(PageTask::PlanSends);
+        }
+        self.wait_until(step.now.after_ms(1))
+    }
+
+    fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
+        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
+        let is_wanted = |partition, id| {
+            is_hint
+                || step
+                    .known_n(id)
+                    .is_none_or(|n| !step.layout().is_home(step.me(), partition, n))
+        };
+        // Rows that damage hides can neither be handed over nor bring anything back.
+        let Ok((page, _)) = step.page_of_rows(space, from, is_wanted) else {
+            self.walk.left += 1;
+            return;
+        };
+        self.walk.from = Some(page.to).filter(|to| !to.is_empty());
+        for (key, digest) in page.rows {
+            let Some((partition, bucket)) = bucket_of_row(&key) else {
+                continue;
+            };
+            if is_hint {
+                self.walk.left += u64::from(digest != UNREADABLE && step.redirect_hint(space, &key).is_none());
+            } else if COMPARED_SPACES.contains(&space) && digest != UNREADABLE {
+                self.offer(step, partition, bucket, (key, digest), 0);
+            } else {
+                // The new homes have copied the registers, and an unreadable row has nothing to give.
+                self.walk.left += u64::from(step.known_n(bucket).is_none() || step.drop_moved(space, &key).is_err());
+            }
+        }
+    }
+
+    fn read_chunks(&mut self, step: &LayoutStep<'_>, from: &[u8]) {
+        let first = from.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
+        for partition in step.layout().partitions().skip(first.into()) {
+            let headers = step
+                .storage
+                .chunks(partition, last_chunk_before(partition, from), CHUNKS_AT_ONCE);
+            // A chunk of the layout before may still be on its way to the disk.
+            self.walk.left += u64::from(
+                headers.is_err() || !step.layout().is_serving(step.me()) && step.are_chunks_changing(partition),
+            );
+            for header in headers.into_iter().flatten() {
+                let key = chunk_key(partition, header.id);
+                self.walk.from = Some(after_key(&key));
+                self.offer(
+                    step,
+                    partition,
+                    header.owner.bucket,
+                    (key, Digest::default()),
+                    header.length.into(),
+                );
+            }
+            if self.walk.from.is_some() {
+                return;
+            }
+        }
+    }
+
+    fn offer(
+        &mut self,
+        step: &LayoutStep<'_>,
+        partition: Partition,
+        bucket: BucketId,
+        (key, digest): (Vec<u8>, Digest),
+        bytes: u64,
+    ) {
+        let Some(n) = step.known_n(bucket) else {
+            self.walk.left += 1;
+            return;
+        };
+        let homes = step
+            .layout()
+            .new_homes(partition, n)
+            .iter()
+            .map(|home| (*home, (*home == step.me()).then_some(true)));
+        self.offers.push(Offer {
+            key,
+            digest,
+            bytes,
+            homes: homes.collect(),
+        });
+    }
+
+    fn plan_sends(&mut self, step: &LayoutStep<'_>) {
+        let is_row = self.what() != ComparisonSubject::Chunks;
+        for (at, offer) in self.offers.iter().enumerate() {
+            let first_holder = offer
+                .homes
+                .iter()
+                .find(|(home, holds)| holds.unwrap_or_else(|| step.is_up(*home)));
+            if is_row
+                || first_holder.is_none_or(|(home, _)| *home == step.me())
+                || self.stalled_walks >= STALLED_WALKS_MAX
+            {
+                for (home, _) in offer.homes.iter().filter(|(_, holds)| *holds == Some(false)) {
+                    self.walk.unsent_bytes += offer.bytes;
+                    self.tasks
+                        .extend((is_row || self.left_before.is_some()).then_some(PageTask::Send(*home, at)));
+                }
+            }
+        }
+        self.tasks.push_back(PageTask::Drop);
+    }
+
+    fn send(&mut self, step: &mut LayoutStep<'_>, home: NodeId, at: usize) -> Progress {
+        let (what, offer) = (self.what(), &mut self.offers[at]);
+        if let ComparisonSubject::Rows(space) = what {
+            match step.read_moved(space, &[(offer.key.clone(), offer.digest)]) {
+                Ok(rows) => step.ask_about_layout(home, self.id, LayoutRequest::Merge(rows)),
+                Err(refusal) => {
+                    offer.note(home, refusal == Refusal::Damaged);
+                    return self.next_task(step);
+                }
+            }
+            return self.wait_until(step.now.after_ms(RESEND_MS));
+        }
+        self.chunk = parse_chunk_key(&offer.key)
+            .and_then(|(partition, id)| PushChunk::begin(step, self.id, partition, id).ok()?);
+        if self.chunk.is_none() {
+            self.next_task(step)
+        } else {
+            self.wait_until(step.now.after_ms(CHUNK_WAIT_MS))
+        }
+    }
+
+    fn drop_confirmed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let mut chunks = Vec::new();
+        for offer in core::mem::take(&mut self.offers) {
+            let is_own = offer.is_for(step.me());
+            // A home that is down gets the chunks of other homes by comparisons when it returns.
+            let is_awaited =
+                |(home, holds): &(NodeId, Option<bool>)| *holds != Some(true) && (!is_own || step.is_up(*home));
+            if offer.homes.iter().any(is_awaited) && (is_own || !step.is_planted(Planted::DroppedUnconfirmed)) {
+                self.walk.left += 1;
+            } else if let ComparisonSubject::Rows(space) = self.what() {
+                let is_dropped =
+                    step.holds_row(space, &offer.key, offer.digest) && step.drop_moved(space, &offer.key).is_ok();
+                self.walk.left += u64::from(!is_dropped);
+            } else if !is_own {
+                chunks.extend(parse_chunk_key(&offer.key));
+            }
+        }
+        if chunks.is_empty() {
+            return self.next_task(step);
+        }
+        step.remove_own_chunks(ChunkWaiter::Own(self.id), chunks);
+        self.wait_until(step.now.after_ms(CHUNK_WAIT_MS))
+    }
+
+    fn next_task(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        self.tasks.pop_front();
+        (self.id, self.attempts, self.chunk) = (step.new_op(), 0, None);
+        self.wait_until(step.now.mono_us)
+    }
+
+    /// Leaves the rest of this page for a home to the next walk.
+    fn pass_over(&mut self, step: &mut LayoutStep<'_>, home: NodeId) -> Progress {
+        self.walk.waits_for = Some(home);
+        let progress = self.next_task(step);
+        self.tasks
+            .retain(|task| !matches!(task, PageTask::Send(to, _) if *to == home));
+        progress
+    }
+
+    fn sent(&mut self, step: &mut LayoutStep<'_>, home: NodeId, at: usize) -> Progress {
+        self.offers[at].note(home, true);
+        let (bytes, stats) = (self.offers[at].bytes, &mut step.work.stats);
+        (self.walk.unsent_bytes, self.walk.has_sent) = (self.walk.unsent_bytes - bytes, true);
+        stats.bytes_left = stats.bytes_left.saturating_sub(bytes);
+        stats.rows_moved += u64::from(self.what() != ComparisonSubject::Chunks);
+        self.next_task(step);
+        self.wait_until(step.throttle(bytes))
+    }
+}
+
+impl Operation<LayoutLayer> for HandoverOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn is_background(&self) -> bool {
+        true
+    }
+
+    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        self.begin_walk(step, step.now.mono_us)
+    }
+
+    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        // What an old copy of a disk holds must not reach the other homes (rule S1).
+        if !step.disk_trust().is_confirmed() {
+            return Self::finish(step);
+        }
+        let Some(task) = self.tasks.front().copied() else {
+            return self.next_page(step);
+        };
+        self.attempts += 1;
+        match task {
+            PageTask::Offer(home) | PageTask::Send(home, _) if !step.is_up(home) || self.attempts > ATTEMPTS_MAX => {
+                self.pass_over(step, home)
+            }
+            PageTask::Offer(home) => {
+                let rows = self
+                    .offers
+                    .iter()
+                    .filter(|offer| offer.is_for(home))
+                    .map(|offer| (offer.key.clone(), offer.digest));
+                step.ask_about_layout(
+                    home,
+                    self.id,
+                    LayoutRequest::Lacks(
+                        self.what(),
+                        RangeRows {
+                            rows: rows.collect(),
+                            to: Vec::new(),
+                        },
+                    ),
+                );
+                self.wait_until(step.now.after_ms(RESEND_MS))
+            }
+            PageTask::PlanSends => {
+                self.plan_sends(step);
+                self.next_task(step)
+            }
+            PageTask::Send(home, at) => self.send(step, home, at),
+            PageTask::Drop => self.drop_confirmed(step),
+        }
+    }
+
+    fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
+        match (self.tasks.front().copied(), message) {
+            (
+                _,
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Lacking(lacks)),
+                    ..
+                },
+            ) => {
+                let offers = self.offers.iter_mut().filter(|offer| offer.is_for(from));
+                offers.zip(lacks).for_each(|(offer, lacks)| offer.note(from, !lacks));
+                self.next_task(step)
+            }
+            (
+                Some(PageTask::Send(_, at)),
+                Message::LayoutReply { result: Ok(_), .. } | Message::WriteChunkReply { result: Ok(()), .. },
+            ) => self.sent(step, from, at),
+            (
+                _,
+                Message::LayoutReply {
+                    result: Err(Refusal::Overloaded),
+                    ..
+                },
+            ) => self.wait_until(step.now.after_ms(RESEND_MS / 10)),
+            _ => self.pass_over(step, from),
+        }
+    }
+
+    fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
+        PushChunk::take_body(&mut self.chunk, result);
+        let (Some(chunk), Some(PageTask::Send(home, _))) = (&self.chunk, self.tasks.front()) else {
+            return self.next_task(step);
+        };
+        chunk.send(step, self.id, *home);
+        self.wait_until(step.now.after_ms(CHUNK_WAIT_MS))
+    }
+
+    fn own_chunks_removed(&mut self, step: &mut LayoutStep<'_>, result: Result<(), ChunkWriteError>) -> Progress {
+        self.walk.left += u64::from(result.is_err());
+        self.next_task(step)
+    }
+
+    fn peer_down(&mut self, _: &mut LayoutStep<'_>, _: NodeId) -> Progress {
+        Progress::Until(self.wake_us)
+    }
+
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+        Some(Self::finish(step))
+    }
+}

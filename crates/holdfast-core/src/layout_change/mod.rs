@@ -1,0 +1,162 @@
+//! Changes of the layout, from the operator's request to the last byte moved (rules L2 to L5).
+//!
+//! 1. `plan.rs` checks the change, and `choose.rs` has the members choose a joint layout.
+//! 2. `fill.rs` copies rows and registers to the new homes. Requests need both sets of homes meanwhile.
+//! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
+//! 4. `handover.rs` moves the chunks. Former homes drop what all present homes have confirmed.
+//! 5. `survey.rs` finds a drained member empty, and proposes a layout without it.
+//!
+//! **Invariant**: each step follows from the layout and the disks alone, so any member goes on after
+//! a crash.
+
+mod autopilot;
+mod choose;
+mod fill;
+mod handover;
+mod plan;
+mod survey;
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::ops::{Deref, DerefMut};
+
+use crate::coordinators::CoordinatorStep;
+use crate::ids::NodeId;
+use crate::layout::Layout;
+use crate::member::facts::Trust;
+use crate::operation::{Layer, Operation};
+use crate::replica::layouts::{HandoverStage, LayoutState};
+
+pub(crate) use choose::ChooseOp;
+pub(crate) use plan::plan;
+
+/// Time between two looks at what a change needs next, in milliseconds.
+const LOOK_MS: u64 = 500;
+
+pub(crate) struct LayoutLayer;
+
+impl Layer for LayoutLayer {
+    type Step<'a> = LayoutStep<'a>;
+}
+
+/// What this node has moved since its start, and what it still has to.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct MoveStats {
+    /// Rows that it has fetched as a new home, or sent as a former one.
+    pub rows_moved: u64,
+    /// Bytes of those rows, and of the chunks that it has sent.
+    pub bytes_moved: u64,
+    /// Bytes of chunks that it must still send. They are counted once the layout is settled.
+    pub bytes_left: u64,
+    /// Members of which it must still copy some, as a new home.
+    pub sources_left: usize,
+    /// The member that it is copying, and the partition that it has reached there.
+    pub filling_from: Option<(NodeId, u16)>,
+    /// A member that is down or refuses, and so holds up this node's part.
+    pub waits_for: Option<NodeId>,
+}
+
+/// The work on the layout that is running on this node.
+#[derive(Default)]
+pub(crate) struct LayoutWork {
+    look_us: u64,
+    last_source: Option<NodeId>,
+    is_handing_over: bool,
+    /// Surveys and choices.
+    steering: usize,
+    /// Since when this node has had an accepted proposal, in monotonic microseconds.
+    accepted_us: Option<u64>,
+    /// The only member that is down, and since when.
+    down_since_us: Option<(NodeId, u64)>,
+    pub(crate) stats: MoveStats,
+}
+
+impl LayoutWork {
+    /// When the next look is due. The autopilot needs no timer, because gossip wakes the node.
+    pub(crate) fn next_us(&self, layout: &Layout, state: &LayoutState, is_filling: bool) -> Option<u64> {
+        let is_busy = layout.is_changing() || state.handover != HandoverStage::Done || state.vote.accepted.is_some();
+        (is_busy || is_filling).then_some(self.look_us)
+    }
+}
+
+/// What the operations of this part may read and change while they handle one event.
+pub(crate) struct LayoutStep<'a> {
+    below: CoordinatorStep<'a>,
+    work: &'a mut LayoutWork,
+    /// Operations of this part that begin at the end of the input.
+    pub(crate) begun: Vec<Box<dyn Operation<LayoutLayer>>>,
+}
+
+impl<'a> LayoutStep<'a> {
+    pub(crate) const fn new(below: CoordinatorStep<'a>, work: &'a mut LayoutWork) -> Self {
+        Self {
+            below,
+            work,
+            begun: Vec::new(),
+        }
+    }
+
+    /// Has the next look follow this input.
+    pub(crate) const fn look_at_layout_soon(&mut self) {
+        self.work.look_us = 0;
+    }
+
+    /// Begins what the layout needs next.
+    pub(crate) fn look_at_layout_if_due(&mut self) {
+        if self.now.mono_us < self.work.look_us {
+            return;
+        }
+        self.work.look_us = self.now.after_ms(LOOK_MS);
+        if !self.disk_trust().is_confirmed() || self.layout().role(self.me()).is_none() {
+            return;
+        }
+        fill::FillOp::spawn_if_needed(self);
+        handover::HandoverOp::spawn_if_needed(self);
+        ChooseOp::finish_if_overdue(self);
+        let overdue = self.member_to_replace();
+        if self.work.steering > 0 || !self.is_first_voter() {
+            return;
+        }
+        if self.layout().is_changing() {
+            survey::SurveyOp::spawn(self);
+        } else if let Some(layout) = overdue.and_then(|dead| self.layout_without(dead)) {
+            ChooseOp::propose(self, layout);
+        }
+    }
+
+    /// One member proposes the next step, so that proposals seldom compete. Safety never depends on it.
+    fn is_first_voter(&self) -> bool {
+        let is_sound = |node| {
+            self.membership
+                .gossip
+                .facts_of(node)
+                .is_some_and(|facts| facts.trust == Trust::Sound)
+        };
+        let can = |node: &NodeId| self.is_up(*node) && is_sound(*node) && !self.membership.has_fixed_layout(*node);
+        self.layout().voters().find(can) == Some(self.me())
+    }
+
+    /// Counts moved bytes, and returns when the throttle allows the next ones.
+    fn throttle(&mut self, bytes: u64) -> u64 {
+        self.work.stats.bytes_moved += bytes;
+        self.now.after_us(
+            (bytes * 1_000_000)
+                .checked_div(self.layout().settings().move_bytes_per_s)
+                .unwrap_or(0),
+        )
+    }
+}
+
+impl<'a> Deref for LayoutStep<'a> {
+    type Target = CoordinatorStep<'a>;
+
+    fn deref(&self) -> &CoordinatorStep<'a> {
+        &self.below
+    }
+}
+
+impl<'a> DerefMut for LayoutStep<'a> {
+    fn deref_mut(&mut self) -> &mut CoordinatorStep<'a> {
+        &mut self.below
+    }
+}

@@ -1,0 +1,108 @@
+//! Asks all members how far they have come, and proposes the next layout if they are ready (rule L3).
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use crate::ids::NodeId;
+use crate::layout::{Layout, MemberRole};
+use crate::layout_change::{ChooseOp, LayoutLayer, LayoutStep};
+use crate::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
+use crate::message::{Message, OpId};
+use crate::operation::{Operation, Progress};
+use crate::planted::Planted;
+use crate::quorum::majority;
+
+/// How long a report may take, in milliseconds. It waits for a sync.
+const SURVEY_MS: u64 = 3_000;
+
+pub(super) struct SurveyOp {
+    id: OpId,
+    awaited: BTreeSet<NodeId>,
+    reports: BTreeMap<NodeId, LayoutReport>,
+    deadline_us: u64,
+}
+
+impl SurveyOp {
+    pub(super) fn spawn(step: &mut LayoutStep<'_>) {
+        let members = step.layout().members().iter().map(|member| member.id);
+        let op = Self {
+            id: step.new_op(),
+            awaited: members.filter(|node| step.is_up(*node)).collect(),
+            reports: BTreeMap::new(),
+            deadline_us: step.now.after_ms(SURVEY_MS),
+        };
+        step.work.steering += 1;
+        step.begun.push(Box::new(op));
+    }
+
+    fn next_layout(&self, step: &LayoutStep<'_>) -> Option<Layout> {
+        let layout = step.layout();
+        if !layout.is_joint() {
+            let mut empty = layout.with_role(MemberRole::Leaving);
+            empty.retain(|node| self.reports.get(node).is_some_and(|report| report.has_handed_over));
+            return (!empty.is_empty()).then(|| layout.without(&empty));
+        }
+        // A majority of the voters knows every bucket, and so every N for which homes must be filled.
+        let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
+        let copies: BTreeSet<u8> = self
+            .reports
+            .values()
+            .flat_map(|report| &report.copies)
+            .copied()
+            .collect();
+        let is_filled = |node, n| {
+            self.reports
+                .get(&node)
+                .is_some_and(|report| report.is_filled && report.copies.contains(&n))
+        };
+        let is_ready = heard >= majority(layout.voters().count())
+            && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)));
+        (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())
+    }
+}
+
+impl Operation<LayoutLayer> for SurveyOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        for member in &self.awaited {
+            step.ask_about_layout(*member, self.id, LayoutRequest::Report);
+        }
+        Progress::Until(self.deadline_us)
+    }
+
+    fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
+        if let Message::LayoutReply {
+            result: Ok(LayoutReply::Report(report)),
+            ..
+        } = message
+        {
+            self.reports.insert(from, report);
+        }
+        self.peer_down(step, from)
+    }
+
+    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        step.work.steering -= 1;
+        if let Some(next) = self.next_layout(step) {
+            ChooseOp::propose(step, next);
+        }
+        Progress::Done
+    }
+
+    fn peer_down(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
+        self.awaited.remove(&node);
+        if self.awaited.is_empty() {
+            self.timer(step)
+        } else {
+            Progress::Until(self.deadline_us)
+        }
+    }
+
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+        step.work.steering -= 1;
+        Some(Progress::Done)
+    }
+}

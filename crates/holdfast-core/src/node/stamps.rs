@@ -1,0 +1,144 @@
+//! Compares the stamp of each message with this node's layout, and adopts newer layouts (rule L4).
+//!
+//! **Invariant**: all answers that make up a quorum were given in one layout. A home does not serve
+//! a request of another layout, and a coordinator that adopts a layout asks again.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+
+use crate::effect::Effect;
+use crate::ids::NodeId;
+use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use crate::layout_change::{MoveStats, plan};
+use crate::layout_message::LayoutRequest;
+use crate::message::{Envelope, Message, OpId};
+use crate::node::{Input, Node, Turn};
+use crate::operation::RESEND_MS;
+use crate::planted::Planted;
+use crate::replica::announce::AnnounceOp;
+use crate::replica::layouts::HandoverStage;
+
+/// Messages that may wait for their layout. Further ones are dropped, and their senders repeat them.
+const WAITING_MAX: usize = 512;
+/// The same for messages with the bytes of a chunk.
+const WAITING_CHUNKS_MAX: usize = 16;
+
+/// Traffic with members that have another layout.
+#[derive(Default)]
+pub(super) struct OtherStamps {
+    waiting: VecDeque<(NodeId, Envelope)>,
+    /// Before this time a member is neither sent the layout again, nor asked for it again.
+    quiet_until_us: BTreeMap<NodeId, u64>,
+}
+
+impl Node {
+    /// The newest layout that this node has adopted.
+    #[must_use]
+    pub const fn layout(&self) -> &Arc<Layout> {
+        &self.config.layout
+    }
+
+    /// The layout that a change would give now. Nothing changes.
+    pub fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
+        plan(&self.config.layout, &self.membership, self.replica.registry(), change)
+    }
+
+    /// How far this node's data have followed the layout.
+    #[must_use]
+    pub const fn move_progress(&self) -> (HandoverStage, MoveStats) {
+        (self.replica.layouts().handover, self.layout_work.stats)
+    }
+}
+
+impl Turn<'_> {
+    /// Returns a message if this node can handle it in its present layout.
+    pub(super) fn check_stamp(&mut self, from: NodeId, envelope: Envelope) -> Option<Envelope> {
+        let stamp = LayoutStamp {
+            era: envelope.header.era,
+            epoch: envelope.header.epoch,
+        };
+        let own = self.step.layout().stamp();
+        if stamp == own
+            || matches!(&envelope.message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_)))
+        {
+            return Some(envelope);
+        }
+        if stamp < own {
+            if !envelope.message.needs_same_layout() || self.step.is_planted(Planted::OlderStampTaken) {
+                return Some(envelope);
+            }
+            self.send_layout(from);
+            return None;
+        }
+        // Any request with this node's older stamp makes the member send its layout.
+        self.send_rarely(from, LayoutRequest::Report);
+        let is_chunk = |envelope: &Envelope| {
+            matches!(
+                envelope.message,
+                Message::WriteChunk { .. } | Message::ReadChunkReply { .. }
+            )
+        };
+        let waiting = &mut self.other_stamps.waiting;
+        if waiting.len() < WAITING_MAX
+            && (!is_chunk(&envelope)
+                || waiting.iter().filter(|(_, other)| is_chunk(other)).count() < WAITING_CHUNKS_MAX)
+        {
+            waiting.push_back((from, envelope));
+        }
+        None
+    }
+
+    /// An idle member sends no message with a stamp, but gossip tells its epoch.
+    pub(super) fn send_layout_if_behind(&mut self, member: NodeId) {
+        if self
+            .step
+            .membership
+            .gossip
+            .facts_of(member)
+            .is_some_and(|facts| facts.epoch < self.step.layout().epoch())
+        {
+            self.send_layout(member);
+        }
+    }
+
+    fn send_layout(&mut self, to: NodeId) {
+        self.send_rarely(to, LayoutRequest::Adopt(self.step.config.layout.clone()));
+    }
+
+    fn send_rarely(&mut self, to: NodeId, ask: LayoutRequest) {
+        let quiet_until_us = self.other_stamps.quiet_until_us.entry(to).or_default();
+        if *quiet_until_us <= self.step.now.mono_us {
+            *quiet_until_us = self.step.now.after_ms(RESEND_MS / 2);
+            self.step.ask_about_layout(to, OpId::default(), ask);
+        }
+    }
+
+    /// This node has just replaced `before` by a newer layout.
+    pub(super) fn layout_adopted(&mut self, before: &Layout) {
+        let step = self.step.replica();
+        let layout = step.layout();
+        step.effects.push(Effect::LayoutChanged(step.config.layout.clone()));
+        step.begin_layout(before);
+        step.membership.set_members(step.clock, before, layout, step.effects);
+        self.notify_layout_changed();
+        for left in before
+            .members()
+            .iter()
+            .filter(|member| layout.role(member.id).is_none())
+        {
+            if left.id != self.step.me() {
+                self.peer_down(left.id);
+            }
+        }
+        for member in layout.members() {
+            if member.id != self.step.me() && self.step.is_up(member.id) {
+                AnnounceOp::spawn(&mut self.step, member.id);
+                self.step.catch_up_with(member.id);
+            }
+        }
+        self.step.look_at_layout_soon();
+        for (from, envelope) in core::mem::take(self.other_stamps).waiting {
+            self.handle(Input::Peer(from, envelope));
+        }
+    }
+}
