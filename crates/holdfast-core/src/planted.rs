@@ -159,6 +159,21 @@ impl Planted {
         Self::ClosedBucketTakesWrites,
     ];
 
+    /// The same for runs in which the members change.
+    pub const OF_MEMBERS: [Self; 11] = [
+        Self::LostDiskChoosesLayout,
+        Self::OneQuorumWhenJoint,
+        Self::SettledBeforeFilled,
+        Self::FillKeptAcrossLayouts,
+        Self::OlderStampTaken,
+        Self::CoordinatorKeepsOldHomes,
+        Self::RegistersNotMoved,
+        Self::DroppedUnconfirmed,
+        Self::HintsNotRedirected,
+        Self::LostDiskIgnoresChoice,
+        Self::CollectedBesideFormerHomes,
+    ];
+
     #[must_use]
     #[allow(clippy::missing_const_for_fn, reason = "const only when the feature is off")]
     pub fn is(self, planted: Option<Self>) -> bool {

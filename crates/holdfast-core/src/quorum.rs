@@ -256,6 +256,20 @@ impl Tally {
         (0..2).all(|set| self.seats_of(set).filter(|seat| seat.vote == Vote::Yes).count() >= self.needed[set])
     }
 
+    /// The verdict for a read. A stand-in that one set needs counts in the other one, too, and must
+    /// not spare that set the answer of a home (rule Q3).
+    pub(crate) fn verdict_homes_first(&self) -> QuorumState {
+        let count = |set, vote| self.seats_of(set).filter(|seat| seat.vote == vote).count();
+        match self.verdict() {
+            QuorumState::Met
+                if (0..2).any(|set| count(set, Vote::Yes) < self.needed[set] && count(set, Vote::Asked) > 0) =>
+            {
+                QuorumState::Pending
+            }
+            verdict => verdict,
+        }
+    }
+
     /// Whether a home of each set has this vote. New homes alone may not be filled yet.
     pub(crate) fn has_home_with(&self, vote: Vote) -> bool {
         (0..2).all(|set| self.needed[set] == 0 || self.seats_of(set).any(|seat| seat.vote == vote))

@@ -137,6 +137,31 @@ pub enum Situation {
     BucketsDeleted,
     /// A deletion closed a bucket, and opened it again (rule B5).
     BucketsReopened,
+    /// Operators' changes that were made, by their kind.
+    Joins,
+    Adds,
+    Drains,
+    Replacements,
+    Removals,
+    Updates,
+    Cancels,
+    /// A change was refused because another one came first.
+    ChangesOutrun,
+    /// A joint layout got other new homes.
+    PlansChanged,
+    /// New homes took over while clients worked.
+    SettledUnderLoad,
+    /// The same in a run in which no request may fail.
+    SettledWithoutFaults,
+    GrownFromOne,
+    ShrunkToOne,
+    AutopilotRemovals,
+    /// A fault struck right at a step of a change.
+    FaultsAimed,
+    /// A dead node started again after it was removed.
+    RemovedReturned,
+    /// A node found itself outside the layout, and stopped.
+    NodesLeft,
 }
 
 impl Situation {
@@ -231,8 +256,33 @@ impl Situation {
         Self::BucketsReopened,
     ];
 
+    /// What runs with changing members must meet.
+    pub const OF_MEMBERS: [Self; 21] = [
+        Self::Operations,
+        Self::Faults,
+        Self::DisksFilled,
+        Self::GatewayHandedOn,
+        Self::Joins,
+        Self::Adds,
+        Self::Drains,
+        Self::Replacements,
+        Self::Removals,
+        Self::Updates,
+        Self::Cancels,
+        Self::ChangesOutrun,
+        Self::PlansChanged,
+        Self::SettledUnderLoad,
+        Self::SettledWithoutFaults,
+        Self::GrownFromOne,
+        Self::ShrunkToOne,
+        Self::AutopilotRemovals,
+        Self::FaultsAimed,
+        Self::RemovedReturned,
+        Self::NodesLeft,
+    ];
+
     /// One more than the number of the last situation.
-    const COUNT: usize = Self::BucketsReopened as usize + 1;
+    const COUNT: usize = Self::NodesLeft as usize + 1;
 }
 
 /// How often each situation was met.

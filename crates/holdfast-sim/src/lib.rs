@@ -4,8 +4,6 @@
 //! A run depends on its seed only: there is no clock, thread, ambient randomness or hash map.
 //! `cargo xtask sim --seed S --trace` replays any failure. `docs/simulator.md` explains how to read
 //! a trace, and how to add a fault, a checker or a planted bug.
-//!
-//! **Weak**: layouts do not change during a run.
 #![forbid(unsafe_code)]
 
 pub mod checkers;

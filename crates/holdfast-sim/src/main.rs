@@ -27,6 +27,7 @@ const USAGE: &str = "\
 usage: cargo xtask sim --seeds N [--from S] [--jobs J]                run N seeds, beginning with seed S
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
        cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
+       cargo xtask sim --members [--rounds] --seeds N | --seed S      the same while operators change the members
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -142,6 +143,8 @@ fn jobs(arguments: &Arguments) -> Result<usize, UsageError> {
 fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageError> {
     let options = RunOptions {
         rounds: arguments.flag("--rounds"),
+        members: arguments.flag("--members"),
+        planted: arguments.value("--planted-fault").map(fault).transpose()?,
         ..RunOptions::default()
     };
     let total = run_seeds(from, count, jobs(arguments)?, options, &|report| {
@@ -157,7 +160,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         .copied()
         .filter(|what| total.coverage.count(*what) == 0)
         .collect();
-    let is_blind = count >= COVERAGE_SEEDS_MIN && !unmet.is_empty();
+    let is_blind = count >= COVERAGE_SEEDS_MIN && !unmet.is_empty() || unmet.contains(&Situation::SettledUnderLoad);
     if is_blind {
         println!("these situations were never met, so their checks prove nothing: {unmet:?}");
     }
@@ -184,10 +187,12 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
     } else {
         TraceDetail::Hash
     };
+    let usual = planted.map(RunOptions::with_fault).unwrap_or_default();
     let options = RunOptions {
         planted,
         detail,
-        rounds: arguments.flag("--rounds") || planted.is_some_and(|fault| Planted::OF_ROUNDS.contains(&fault)),
+        rounds: arguments.flag("--rounds") || usual.rounds,
+        members: arguments.flag("--members") || usual.members,
         ..RunOptions::default()
     };
     let report = run(seed, options);
@@ -203,7 +208,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
 }
 
 fn all_faults() -> Vec<Planted> {
-    [&Planted::ALL[..], &Planted::OF_ROUNDS].concat()
+    [&Planted::ALL[..], &Planted::OF_ROUNDS, &Planted::OF_MEMBERS].concat()
 }
 
 fn fault(name: &str) -> Result<Planted, UsageError> {
@@ -264,7 +269,8 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
     let kind = if options.rounds { " --rounds" } else { "" };
-    format!("cargo xtask sim{kind} --seed {seed} --trace")
+    let members = if options.members { " --members" } else { "" };
+    format!("cargo xtask sim{members}{kind} --seed {seed} --trace")
 }
 
 fn print_violations(report: &SeedReport, options: RunOptions) {

@@ -139,11 +139,7 @@ fn can_harm(planted: Planted, seed: u64) -> bool {
 #[must_use]
 pub fn find_fault(planted: Planted, from: u64, count: u64, both: bool) -> Detections {
     let mut caught = Detections::default();
-    let options = RunOptions {
-        planted: Some(planted),
-        rounds: Planted::OF_ROUNDS.contains(&planted),
-        ..RunOptions::default()
-    };
+    let options = RunOptions::with_fault(planted);
     for seed in (from..from + count).filter(|seed| can_harm(planted, *seed)) {
         let report = run(seed, options);
         if report.violations.is_empty() {

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::context::Context;
 use holdfast_core::ids::{ActorId, Dot, NodeId, RequestId, Tick};
+use holdfast_core::layout::Layout;
 use holdfast_core::message::Message;
 use holdfast_core::node::{Input, Node};
+use holdfast_core::place::Place;
 use holdfast_core::record::Record;
 use holdfast_core::record::Version;
 use holdfast_core::request::{ClientRequest, Request};
@@ -13,10 +15,11 @@ use holdfast_core::storage::Space;
 use holdfast_core::wire::record::decode_row;
 
 use crate::checkers::chosen::ChosenVersions;
+use crate::checkers::layouts::ChosenLayouts;
 use crate::checkers::{Promise, Violation, contexts, dots, durable, forgotten, lives, retries, uploads};
 use crate::coverage::{Coverage, Situation};
 use crate::trace::Trace;
-use crate::truth::{KeyIx, NodeIx, Truth, WriteIx};
+use crate::truth::{KeyIx, NodeIx, Truth, WriteIx, copies_of};
 use crate::world::RowChange;
 
 /// Further violations of a seed are not reported. The first ones matter.
@@ -68,6 +71,7 @@ pub struct Monitor {
     pub truth: Truth,
     /// In a run of rounds, this judges rows in place of `truth`.
     pub chosen: Option<ChosenVersions>,
+    pub layouts: ChosenLayouts,
     pub coverage: Coverage,
     pub trace: Trace,
     pub violations: Vec<Violation>,
@@ -85,6 +89,7 @@ impl Monitor {
         Self {
             truth: Truth::new(nodes),
             chosen: None,
+            layouts: ChosenLayouts::default(),
             coverage: Coverage::default(),
             trace,
             violations: Vec::new(),
@@ -168,14 +173,14 @@ impl Monitor {
         if change.space == Space::Hints && change.after.is_none() {
             // All homes have confirmed the hint.
             self.coverage.note(Situation::HintsSettled);
-            return self.truth.copies[node.0].written(change.seq, key, Context::new());
+            return self.truth.copies[node.0].written(change.seq, key, change.space, Context::new());
         }
         if let (None, Some((_, before))) = (&change.after, &before)
             && before.is_tombstone()
         {
             self.coverage.note(Situation::TombstonesForgotten);
             self.truth.forget(key, before);
-            return self.truth.copies[node.0].written(change.seq, key, Context::new());
+            return self.truth.copies[node.0].written(change.seq, key, change.space, Context::new());
         }
         let Some(Ok((local, after))) = change.after.as_ref().map(decode_row) else {
             let what = format!(
@@ -240,13 +245,43 @@ impl Monitor {
         if after.sibling_count() > 1 {
             self.coverage.note(Situation::Siblings);
         }
-        self.truth.copies[node.0].written(change.seq, key, after.context().clone());
+        self.truth.copies[node.0].written(change.seq, key, change.space, after.context().clone());
+    }
+
+    /// The homes that a changed row has in a layout. `None`: the true history does not know the key.
+    #[must_use]
+    pub fn homes_in(&self, layout: &Layout, change: &RowChange) -> Option<Vec<NodeId>> {
+        let (place, _) = Place::parse(&change.key)?;
+        let of = self.truth.of(self.truth.key_of_name(place.bucket, &place.key)?);
+        Some(layout.homes(place.partition, copies_of(&of.settings)).collect())
+    }
+
+    /// A former home dropped a row. All these homes must have had it.
+    pub fn row_handed_over(&mut self, now_us: u64, node: NodeIx, change: &RowChange, homes: &[NodeIx]) {
+        let Some(key) = self.truth.key_of_row(&change.key) else {
+            return;
+        };
+        self.truth.copies[node.0].hand_over(key);
+        self.truth.copies[node.0].written(change.seq, key, change.space, Context::new());
+        if let Some(Ok((_, row))) = change.before.as_ref().map(decode_row)
+            && let Some(home) = homes
+                .iter()
+                .find(|home| !self.truth.copies[home.0].once_held(key, row.context()))
+        {
+            let what = format!(
+                "n{} dropped {:?}, but n{} never had all of it",
+                node.0,
+                self.truth.of(key).place.key,
+                home.0
+            );
+            self.violated(now_us, Promise::HandedOver, what);
+        }
     }
 
     /// The homes of the key, if the change contains the first dot of a write that this actor
     /// issued.
     #[must_use]
-    pub fn begun(&self, actor: ActorId, change: &RowChange) -> Option<&[NodeId]> {
+    pub fn begun(&self, actor: ActorId, layout: &Layout, change: &RowChange) -> Option<Vec<NodeId>> {
         if change.space != Space::Rows {
             return None;
         }
@@ -261,7 +296,8 @@ impl Monitor {
             let earlier = write.is_some_and(|write| write.dots.iter().any(|dot| of.dots[dot.0].dot.actor == actor));
             version.dot.actor == actor && !of.by_dot.contains_key(&version.dot) && !earlier
         };
-        after.versions().iter().any(is_first).then_some(&of.homes)
+        self.homes_in(layout, change)
+            .filter(|_| after.versions().iter().any(is_first))
     }
 
     /// A home is no longer owed the hint in this change.

@@ -160,6 +160,25 @@ pub struct SeedPlan {
     /// In a racing run, so many of a thousand reads and steps of rounds are lost. Homes then differ
     /// for long enough to be seen.
     pub round_loss: u64,
+    /// `None`: the founders stay the members.
+    pub changes: Option<ChangePlan>,
+}
+
+/// How the members change in a run.
+#[derive(Clone, Copy, Debug)]
+pub struct ChangePlan {
+    /// Machines that may join.
+    pub joiners: usize,
+    /// Operators drain no member below this number.
+    pub serving_min: usize,
+    /// Longest time between two requests of operators.
+    pub pause_us_max: u64,
+    /// Whether a member dies, and must be removed.
+    pub has_death: bool,
+    /// Whether that is left to the autopilot.
+    pub has_autopilot: bool,
+    /// So many of a thousand reads and writes are lost, and more of the news of a layout.
+    pub loss: u64,
 }
 
 impl SeedPlan {
@@ -227,7 +246,60 @@ impl SeedPlan {
             has_gateway: Rng::new(seed, Stream::Gateway).per_mille(300),
             round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
             message_life_ms: if forgets { SHORT_LIFE_MS } else { MESSAGE_LIFE_MS },
+            changes: None,
         }
+    }
+
+    /// The same plan with operators who change the members.
+    #[must_use]
+    pub fn with_changes(mut self) -> Self {
+        let mut rng = Rng::new(self.seed, Stream::ChangePlan);
+        if rng.per_mille(120) {
+            self.members = 1;
+        }
+        if rng.per_mille(150) {
+            self.faults.clear();
+            (self.fault_count, self.round_loss, self.clock_offset_ms) = (0, 0, 60);
+            self.think_us_max = self.think_us_max.min(1_000_000);
+        }
+        // One machine may lose data only if others have them throughout the run.
+        let has_others = self.members > 2 && self.buckets.iter().all(|bucket| bucket.n > 1);
+        let loses_data = |kind: &FaultKind| matches!(kind, FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy);
+        self.faults.retain(|kind| has_others || !loses_data(kind));
+        let (has_bad_disk, has_death) = (
+            self.faults.iter().any(loses_data),
+            has_others && !self.is_calm() && rng.per_mille(400),
+        );
+        let has_autopilot = has_death && !has_bad_disk && rng.per_mille(400);
+        if has_autopilot {
+            // The autopilot waits for a time without other faults.
+            self.fault_count = 6;
+        }
+        self.changes = Some(ChangePlan {
+            joiners: rng.between(2, 3) as usize,
+            serving_min: if has_bad_disk || has_death {
+                3
+            } else {
+                rng.between(1, 3) as usize
+            },
+            pause_us_max: rng.between(3_000_000, 15_000_000),
+            has_death,
+            has_autopilot,
+            loss: *rng.pick(&[0, 0, 50, 200]),
+        });
+        self
+    }
+
+    /// Founders and joiners.
+    #[must_use]
+    pub fn machines(&self) -> usize {
+        self.members + self.changes.map_or(0, |changes| changes.joiners)
+    }
+
+    /// Whether changes of the members are the only disturbance.
+    #[must_use]
+    pub const fn is_calm(&self) -> bool {
+        self.faults.is_empty()
     }
 
     /// Time to commit a plain body (rule D10) in milliseconds: a day, or less than the run.

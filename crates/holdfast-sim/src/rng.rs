@@ -37,6 +37,10 @@ pub enum Stream {
     /// Whether there is a gateway, when it is killed, and which clients use it.
     Gateway = 11,
     Rounds = 12,
+    /// How the members may change.
+    ChangePlan = 13,
+    /// What operators do, and the faults that are aimed at it.
+    Changes = 14,
 }
 
 impl Rng {

@@ -34,6 +34,8 @@ const WORKING_US_MAX: u64 = 200_000_000;
 const FINISHING_US_MAX: u64 = 60_000_000;
 /// Time for a node to refill a lost disk: three message lives and some comparisons.
 const FILLING_US_MAX: u64 = 120_000_000;
+/// Time for a change of the members to end.
+const CHANGING_US_MAX: u64 = 300_000_000;
 /// Time for nodes to find each other before every request must succeed.
 const SETTLING_US: u64 = 20_000_000;
 /// How long a member is away at the end: longer than the others need to notice.
@@ -59,14 +61,34 @@ pub struct RunOptions {
     pub detail: TraceDetail,
     /// Run the clients that race with conditional writes.
     pub rounds: bool,
+    /// Change the members during the run.
+    pub members: bool,
     /// Run only the safety phase, and only until the first violation.
     pub stop_at_violation: bool,
 }
 
 impl RunOptions {
+    /// The kind of run that notices a planted fault.
+    #[must_use]
+    pub fn with_fault(fault: Planted) -> Self {
+        Self {
+            planted: Some(fault),
+            rounds: Planted::OF_ROUNDS.contains(&fault),
+            members: Planted::OF_MEMBERS.contains(&fault),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn plan(self, seed: u64) -> SeedPlan {
+        let plan = SeedPlan::draw(seed);
+        if self.members { plan.with_changes() } else { plan }
+    }
+
     /// The situations that many such runs must meet.
     pub const fn situations(self) -> &'static [Situation] {
-        if self.rounds {
+        if self.members {
+            &Situation::OF_MEMBERS
+        } else if self.rounds {
             &Situation::OF_ROUNDS
         } else {
             &Situation::ALL
@@ -96,17 +118,21 @@ pub(crate) fn layout(members: usize, partition_bits: u8) -> Arc<Layout> {
     LAYOUTS.with(|layouts| {
         let mut layouts = layouts.borrow_mut();
         let made = layouts.entry((members, partition_bits)).or_insert_with(|| {
-            let members = (1..=members as u64).map(|number| Member {
-                id: NodeId(number),
-                name: format!("n{number}"),
-                zone: format!("zone-{}", number % 3),
-                host: format!("host-{number}"),
-                capacity_bytes: 1 << 40,
-            });
+            let members = (1..=members as u64).map(numbered_member);
             Arc::new(Layout::new(members.collect(), partition_bits))
         });
         made.clone()
     })
+}
+
+pub(crate) fn numbered_member(number: u64) -> Member {
+    Member {
+        id: NodeId(number),
+        name: format!("n{number}"),
+        zone: format!("zone-{}", number % 3),
+        host: format!("host-{number}"),
+        capacity_bytes: 1 << 40,
+    }
 }
 
 /// Runs a seed. A panic counts as a violation.
@@ -150,11 +176,11 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, options: RunOptions) -> Self {
-        let plan = SeedPlan::draw(seed);
+        let plan = options.plan(seed);
         let layout = layout(plan.members, plan.partition_bits);
         let world = World::new(&plan, layout, options.planted);
-        let workload = Workload::new(&plan, &world);
-        let mut monitor = Monitor::new(plan.members, Trace::new(options.detail));
+        let workload = Workload::new(&plan);
+        let mut monitor = Monitor::new(plan.machines(), Trace::new(options.detail));
         monitor.trace.line(0, || format!("{plan:?}"));
         Self {
             seed,
@@ -216,6 +242,9 @@ impl Run {
         if !self.until("finish open requests", FINISHING_US_MAX, |run| run.workload.is_idle()) {
             return;
         }
+        if self.plan.changes.is_some() && !self.end_changes() {
+            return;
+        }
         self.until("refill lost disks", FILLING_US_MAX, |run| run.world.are_all_sound());
         let settled_us = self.world.now_us + SETTLING_US;
         self.until("settle", SETTLING_US + 1, |run| {
@@ -241,8 +270,18 @@ impl Run {
                 self.monitor.violated(self.world.now_us, Promise::Converged, what);
             }
         }
+        self.world.check_former_homes(&mut self.monitor);
         self.absence();
         self.write_once_more();
+    }
+
+    fn end_changes(&mut self) -> bool {
+        let has_ended = self.until("end the change", CHANGING_US_MAX, |run| run.world.have_changes_ended());
+        self.world.victim_returns(&mut self.monitor);
+        has_ended
+            && self.until("stop the removed node", CHANGING_US_MAX, |run| {
+                run.world.have_changes_ended()
+            })
     }
 
     /// Bit rot must be found and repaired, even if nobody reads the data.
@@ -278,10 +317,11 @@ impl Run {
 
     /// A member goes away for long and returns. The inspections check that the others notice.
     fn absence(&mut self) {
-        if self.is_over() || self.plan.members < 2 {
+        let present = self.world.present();
+        if self.is_over() || present.len() < 2 {
             return;
         }
-        let member = (self.seed % self.plan.members as u64) as usize;
+        let member = present[(self.seed % present.len() as u64) as usize];
         self.world.absent(&mut self.monitor, member, ABSENT_US);
         let back_us = self.world.now_us + ABSENT_US + BACK_WITHIN_US;
         self.until("notice an absent member", ABSENT_US + BACK_WITHIN_US + 1, |run| {
@@ -336,7 +376,9 @@ impl Run {
         let (operations, faults) = (reached(Situation::Operations), reached(Situation::Faults));
         let simulated_us = self.world.now_us;
         assert!(
-            operations >= OPERATIONS_MIN && faults >= FAULTS_MIN && simulated_us >= SIMULATED_US_MIN,
+            operations >= OPERATIONS_MIN
+                && (faults >= FAULTS_MIN || self.plan.is_calm())
+                && simulated_us >= SIMULATED_US_MIN,
             "the seed did too little to prove anything: {operations} operations, {faults} faults, {simulated_us} us"
         );
     }

@@ -1,6 +1,7 @@
 //! Messages, inputs and answers in a few words, for traces. Also encodes and decodes messages.
 
 use holdfast_core::context::Context;
+use holdfast_core::layout::Layout;
 use holdfast_core::message::{Envelope, Message, ReadResult, ShardRows, WritePurpose};
 use holdfast_core::node::Input;
 use holdfast_core::record::Record;
@@ -62,6 +63,8 @@ pub fn kind(message: &Message) -> u64 {
         Message::FindReply { op, .. } => (28, *op),
         Message::Round { op, .. } => (29, *op),
         Message::RoundReply { op, .. } => (30, *op),
+        Message::Layout { op, .. } => (31, *op),
+        Message::LayoutReply { op, .. } => (0, *op),
     };
     op.0 << 5 | tag
 }
@@ -128,7 +131,26 @@ pub fn envelope(envelope: &Envelope) -> String {
         }
         other => short(other),
     };
-    format!("{text} [req {:08x}]", envelope.header.request.0 >> 96)
+    format!(
+        "{text} [req {:08x}, epoch {}]",
+        envelope.header.request.0 >> 96,
+        envelope.header.epoch
+    )
+}
+
+/// The members go by their numbers in the run, which are one below their ids.
+#[must_use]
+pub fn layout(layout: &Layout) -> String {
+    let members = layout
+        .members()
+        .iter()
+        .filter_map(|member| Some(format!("n{} {:?}", member.id.0 - 1, layout.role(member.id)?)));
+    let state = if layout.is_joint() { "joint" } else { "settled" };
+    format!(
+        "epoch {} ({state}: {})",
+        layout.epoch(),
+        members.collect::<Vec<_>>().join(", ")
+    )
 }
 
 fn round(ask: &RoundRequest) -> String {
@@ -187,6 +209,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Find(..) => "find",
         Input::Maintain(..) => "maintain",
         Input::Repair => "repair",
+        Input::ChangeLayout(..) => "change layout",
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",
         Input::Synced(_) => "synced",

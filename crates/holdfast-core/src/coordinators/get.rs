@@ -267,7 +267,7 @@ impl GetOp {
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.ask_needed(step, 0);
         self.ask_stand_ins(step);
-        match self.tally.verdict() {
+        match self.tally.verdict_homes_first() {
             QuorumState::Pending => self.next_wake(step),
             QuorumState::Met if self.waits_for_holders(step) => self.next_wake(step),
             QuorumState::Met => self.finish(step),
@@ -451,7 +451,7 @@ impl Operation<CoordinatorLayer> for GetOp {
                 .answer(step, Answer::ReadFailed(ReadFault::TimedOut { needed, answered }));
             return Progress::Done;
         }
-        if self.tally.verdict() == QuorumState::Met {
+        if self.tally.verdict_homes_first() == QuorumState::Met {
             step.note_unanswered(self.holders.asked(), self.asked_us);
             // Only nodes that may hold a hint have not answered.
             return self.finish(step);

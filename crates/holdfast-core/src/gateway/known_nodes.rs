@@ -82,6 +82,10 @@ impl KnownNodes {
         self.known.contains_key(&node)
     }
 
+    pub(super) fn is_any_up(&self) -> bool {
+        !self.up.is_empty()
+    }
+
     pub(super) fn is_up(&self, node: NodeId) -> bool {
         self.up.contains(&node)
     }

@@ -11,6 +11,7 @@
 
 pub(crate) mod known_nodes;
 pub(crate) mod request;
+mod reroute;
 pub(crate) mod route_cache;
 #[cfg(test)]
 mod tests;
@@ -193,6 +194,8 @@ impl GatewayTurn<'_> {
             deadline_us,
             connect_until_us: self.now.after_ms(CONNECT_WAIT_MS).min(deadline_us),
             sent_to: Vec::new(),
+            reroutes: 0,
+            earlier: (false, Tick(0)),
             stage: RequestStage::Routing {
                 lookup: Lookup::new(position.unwrap_or(Position(0)), self.gateway.known_nodes.chord_peers()),
                 asked: None,
@@ -221,7 +224,10 @@ impl GatewayTurn<'_> {
         };
         match candidates {
             Some(candidates) => {
-                pending.stage = RequestStage::Forwarding(ForwardAttempt::new(candidates, pending.deadline_us));
+                pending.stage = RequestStage::Forwarding(
+                    ForwardAttempt::new(candidates, pending.deadline_us)
+                        .after_earlier_attempts(pending.earlier.0, pending.earlier.1),
+                );
                 self.forward(op, pending);
             }
             None => self.look_up_route(op, pending),
@@ -284,10 +290,10 @@ impl GatewayTurn<'_> {
                 return self.store_until(op, pending, until_us);
             }
             let (may_have_begun, down) = (attempt.asked() > 0, attempt.candidates().collect());
-            if let Some(to) = pending.position {
-                self.gateway.routes.forget(to);
+            if let Some(pending) = self.reroute(pending, self.gateway.known_nodes.is_any_up()) {
+                self.fail(&pending, may_have_begun, down, false);
             }
-            return self.fail(&pending, may_have_begun, down, false);
+            return;
         };
         let needs_lease = request.what.needs_lease();
         if !needs_lease {
@@ -323,6 +329,7 @@ impl GatewayTurn<'_> {
 
     fn receive(&mut self, from: NodeId, envelope: Envelope) {
         self.gateway.known_nodes.received_from(self.now, from);
+        self.gateway.routes.note_stamp(&envelope.header);
         match envelope.message {
             Message::FindReply { op, route } => self.route_found(from, op, route),
             Message::LeaseRequest { op, forward, up_to } => self.lease_requested(from, op, forward, up_to),
@@ -388,10 +395,9 @@ impl GatewayTurn<'_> {
                 if attempt.has_untried() && attempt.candidates().any(|node| known_nodes.is_up(node)) {
                     return self.forward(op, pending);
                 }
-                if let Some(to) = pending.position {
-                    self.gateway.routes.forget(to);
+                if let Some(pending) = self.reroute(pending, self.gateway.routes.has_layout_changed()) {
+                    self.effects.push(GatewayEffect::Answer(pending.token, answer));
                 }
-                self.effects.push(GatewayEffect::Answer(pending.token, answer));
             }
         }
     }
@@ -471,9 +477,10 @@ impl GatewayTurn<'_> {
 
     fn fail(&mut self, pending: &PendingRequest, may_have_begun: bool, down: Vec<NodeId>, is_late: bool) {
         self.effects.push(match &pending.subject {
-            RequestSubject::Request(request) => {
-                GatewayEffect::Answer(pending.token, failure(&request.what, may_have_begun, down, is_late))
-            }
+            RequestSubject::Request(request) => GatewayEffect::Answer(
+                pending.token,
+                failure(&request.what, may_have_begun || pending.earlier.0, down, is_late),
+            ),
             RequestSubject::Lookup => {
                 let (path, timeouts) = match &pending.stage {
                     RequestStage::Routing { lookup, .. } => (lookup.path().to_vec(), lookup.timeouts()),

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::chord::Lookup;
 use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::effect::ClientToken;
-use crate::ids::{NodeId, Position};
+use crate::ids::{NodeId, Position, Tick};
 use crate::message::OpId;
 use crate::place::{chunk_position, shard_of, shard_position};
 use crate::request::{Answer, ClientRequest, ReadFault, Request, StateChange, UploadStep, WriteError, WriteFault};
@@ -36,6 +36,10 @@ pub(crate) struct PendingRequest {
     pub(super) connect_until_us: u64,
     /// The nodes that got it under its current id.
     pub(super) sent_to: Vec<NodeId>,
+    /// How often its route has proved outdated.
+    pub(super) reroutes: u8,
+    /// Whether a node of an earlier route may have begun it, and the highest tick that those were granted.
+    pub(super) earlier: (bool, Tick),
     pub(super) stage: RequestStage,
     pub(super) wake_us: u64,
 }

@@ -4,6 +4,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::ids::{NodeId, Partition, Position};
+use crate::layout::LayoutStamp;
+use crate::message::MessageHeader;
 use crate::place::{PARTITION_BITS_MAX, partition_of};
 use crate::route_reply::KeyRoute;
 use crate::time::Now;
@@ -23,6 +25,8 @@ pub(crate) struct RouteCache {
     /// log₂ of the number of partitions. 0 while that is unknown.
     partition_bits: u8,
     members: u32,
+    /// The newest era and epoch that a node has shown.
+    stamp: (u32, u64),
     routes: BTreeMap<Partition, (u64, Vec<NodeId>)>,
 }
 
@@ -54,6 +58,19 @@ impl RouteCache {
         }
         let until_us = now.after_us(ROUTE_LIFE_US);
         self.routes.insert(key_route.partition, (until_us, key_route.nodes));
+    }
+
+    /// Forgets all routes if a message is of a newer layout.
+    pub(super) fn note_stamp(&mut self, header: &MessageHeader) {
+        if (header.era, header.epoch) > self.stamp {
+            self.stamp = (header.era, header.epoch);
+            self.routes.clear();
+        }
+    }
+
+    /// Whether the layout is known to have changed since the founding.
+    pub(super) const fn has_layout_changed(&self) -> bool {
+        self.stamp.1 > LayoutStamp::FOUNDING.epoch
     }
 
     /// Removes a route that has proved wrong.

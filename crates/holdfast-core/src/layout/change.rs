@@ -11,6 +11,7 @@ use crate::ids::{NodeId, Partition};
 use crate::layout::rebalance::rebalance;
 use crate::layout::{Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
 use crate::quorum::majority;
+use crate::wire::limit::BODY_ROW_BYTES_MAX;
 
 /// What an operator wants.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -56,7 +57,7 @@ pub enum LayoutRefusal {
     /// The edit does not apply to a member in this role.
     WrongRole(NodeId, MemberRole),
     NameTaken(String),
-    /// There are too many members, or a name or address is too long.
+    /// There are too many members for the partitions, or a name or address is too long.
     TooLarge,
     /// No member would hold the data, or none would have a vote.
     NoMemberLeft,
@@ -118,7 +119,7 @@ impl Layout {
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
         }
-        if !Self::is_storable(&next.members, next.partition_bits) {
+        if !Self::is_storable(&next.members, next.partition_bits) || next.encode().len() > BODY_ROW_BYTES_MAX {
             return Err(LayoutRefusal::TooLarge);
         }
         Ok(next)

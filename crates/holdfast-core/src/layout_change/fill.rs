@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::fingerprint::Digest;
 use crate::ids::NodeId;
 use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::layout_message::{LayoutReply, LayoutRequest};
@@ -17,6 +18,7 @@ use crate::planted::Planted;
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::step::About;
 use crate::round_message::{RegisterCursor, RegisterPage, RoundReply, RoundRequest};
+use crate::storage::Space;
 
 /// Questions without a useful answer after which the next source is tried.
 const ATTEMPTS_MAX: u32 = 10;
@@ -29,6 +31,8 @@ enum FillStage {
     /// The rows of a page that differ.
     Rows(usize, RangeRows),
     Registers(RegisterCursor),
+    /// Registers that tell of commits which came after their rows were copied.
+    Commits(Box<RegisterPage>),
     Done,
 }
 
@@ -113,18 +117,35 @@ impl FillOp {
                     moved.bytes(),
                 ))
             }
+            (FillStage::Commits(page), LayoutReply::Rows(moved)) => {
+                let missed = missed_commits(step, page).rows.len();
+                step.merge_moved(&moved).ok()?;
+                let stage = match missed_commits(step, page).rows.len() {
+                    left if left > 0 && left < missed => FillStage::Commits(page.clone()),
+                    left if left > 0 && !step.layout().gives_up() => return None,
+                    _ => merge_registers(step, RegisterPage::clone(page)),
+                };
+                Some((stage, moved.bytes()))
+            }
             _ => None,
         }
     }
 
-    fn take_registers(&self, step: &mut LayoutStep<'_>, mut page: RegisterPage) -> FillStage {
+    /// `None`: the source must first repair a register. On a majority of the new homes, the damage
+    /// would end the rounds of its key for ever.
+    fn take_registers(&self, step: &mut LayoutStep<'_>, mut page: RegisterPage) -> Option<FillStage> {
         page.registers.retain(|(place, _)| {
             step.is_filled_by(step.me(), self.source, place.partition, step.known_n(place.bucket))
                 && !step.is_planted(Planted::RegistersNotMoved)
         });
-        let next = page.next.take();
-        step.merge_register_page(page);
-        next.map_or(FillStage::Done, FillStage::Registers)
+        if page.registers.iter().any(|(_, copy)| copy.is_none()) && !step.layout().gives_up() {
+            return None;
+        }
+        Some(if missed_commits(step, &page).rows.is_empty() {
+            merge_registers(step, page)
+        } else {
+            FillStage::Commits(Box::new(page))
+        })
     }
 
     fn finish(&self, step: &mut LayoutStep<'_>, is_copied: bool) -> Progress {
@@ -135,6 +156,24 @@ impl FillOp {
         }
         Progress::Done
     }
+}
+
+/// The rows without which these registers would look damaged here.
+fn missed_commits(step: &LayoutStep<'_>, page: &RegisterPage) -> RangeRows {
+    let missed = page.registers.iter().filter(|(place, copy)| {
+        copy.as_ref()
+            .is_some_and(|copy| step.own_round_tick(place).unwrap_or_default() < copy.register.committed_tick)
+    });
+    RangeRows {
+        rows: missed.map(|(place, _)| (place.row_key(), Digest::default())).collect(),
+        to: Vec::new(),
+    }
+}
+
+fn merge_registers(step: &mut LayoutStep<'_>, mut page: RegisterPage) -> FillStage {
+    let next = page.next.take();
+    step.merge_register_page(page);
+    next.map_or(FillStage::Done, FillStage::Registers)
 }
 
 /// What follows when these rows of a page are still to be fetched.
@@ -178,6 +217,7 @@ impl Operation<LayoutLayer> for FillOp {
                 },
             ),
             FillStage::Rows(at, page) => LayoutRequest::Fetch(COMPARED_SPACES[*at], page.clone()),
+            FillStage::Commits(page) => LayoutRequest::Fetch(Space::Rows, missed_commits(step, page)),
             FillStage::Registers(cursor) => {
                 step.ask_home(
                     self.source,
@@ -202,7 +242,7 @@ impl Operation<LayoutLayer> for FillOp {
             Message::RoundReply {
                 result: Ok(RoundReply::Page(page)),
                 ..
-            } if !step.storage.is_exhausted() => Some((self.take_registers(step, *page), 0)),
+            } if !step.storage.is_exhausted() => self.take_registers(step, *page).map(|stage| (stage, 0)),
             _ => None,
         };
         if let Some((stage, bytes)) = next {

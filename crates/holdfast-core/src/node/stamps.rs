@@ -43,6 +43,16 @@ impl Node {
         plan(&self.config.layout, &self.membership, self.replica.registry(), change)
     }
 
+    /// When this node next looks at what a change needs. `None`: no change needs it.
+    #[must_use]
+    pub fn next_layout_us(&self) -> Option<u64> {
+        self.layout_work.next_us(
+            &self.config.layout,
+            self.replica.layouts(),
+            self.replica.disk_trust().is_filling(),
+        )
+    }
+
     /// How far this node's data have followed the layout.
     #[must_use]
     pub const fn move_progress(&self) -> (HandoverStage, MoveStats) {

@@ -33,11 +33,7 @@ impl Node {
             self.next_compare_us(),
             self.anti_entropy.next_registry_repair_us(),
             self.replica.registers().next_us(),
-            self.layout_work.next_us(
-                &self.config.layout,
-                self.replica.layouts(),
-                self.replica.disk_trust().is_filling(),
-            ),
+            self.next_layout_us(),
             self.replica.receipt_expiry().next_us(),
         ];
         let frequent = [self.next_operation_us(), self.next_gossip_us()];

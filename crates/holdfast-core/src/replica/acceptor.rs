@@ -67,6 +67,11 @@ impl ReplicaStep<'_> {
             self.follow_ups.read_repairs.push(round.place.clone());
             RejoinOp::spawn_if_needed(self, &round.place, round.n);
         }
+        if let Ok((RoundReply::Page(page), _)) = &voted
+            && self.layout().is_joint()
+        {
+            self.repair_registers_of(page);
+        }
         let seq = voted.as_ref().map_or(WriteSeq(0), |(_, seq)| *seq);
         let result = voted.map(|(reply, _)| reply);
         self.reply_when_synced(seq, from, Message::RoundReply { op, result });

@@ -304,7 +304,7 @@ impl ReplicaStep<'_> {
     }
 
     /// The other members remember another disk of this node.
-    fn begin_filling(&mut self) {
+    pub(super) fn begin_filling(&mut self) {
         self.set_disk_state(DiskState::Lost);
         self.replica.disk_trust.filling = Some(Filling::default());
         self.replica.layouts.filled_from.clear();

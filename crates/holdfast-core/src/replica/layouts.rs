@@ -125,6 +125,10 @@ impl ReplicaStep<'_> {
 
     /// Forgets what held only for the layout before.
     pub(crate) fn begin_layout(&mut self, before: &Layout) {
+        // The only member took its empty disk for whole. But then it would have chosen this layout itself.
+        if before.members().len() == 1 && self.layouts().vote.accepted.is_none() {
+            self.begin_filling();
+        }
         self.replica.layouts.vote = LayoutVote::default();
         self.replica.layouts.has_vote_back = false;
         if !self.is_planted(Planted::FillKeptAcrossLayouts) {

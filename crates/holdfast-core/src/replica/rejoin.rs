@@ -251,7 +251,19 @@ impl ReplicaStep<'_> {
         self.write_changes(batch);
     }
 
-    fn own_round_tick(&self, place: &Place) -> Result<Tick, ReadError> {
+    /// A new home waits for the damaged registers of a page, so they cannot be left to the next round.
+    pub(super) fn repair_registers_of(&mut self, page: &RegisterPage) {
+        for (place, _) in &page.registers {
+            if self.is_register_damaged(place)
+                && let Some(n) = self.n_of_register(place)
+            {
+                self.follow_ups.read_repairs.push(place.clone());
+                RejoinOp::spawn_if_needed(self, place, n);
+            }
+        }
+    }
+
+    pub(crate) fn own_round_tick(&self, place: &Place) -> Result<Tick, ReadError> {
         Ok(self
             .read_copy(place)?
             .map_or(Tick(0), |copy| round_tick(copy.record.context())))

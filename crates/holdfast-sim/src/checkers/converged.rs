@@ -40,7 +40,7 @@ pub fn check(world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, Obj
     for space in [Space::Uploads, Space::Parts] {
         check_side_rows(world, monitor, space);
     }
-    for member in 0..world.members.len() {
+    for member in world.present() {
         check_counts(world, monitor, member);
         check_registry(world, monitor, member);
         check_hints(world, monitor, member);

@@ -20,19 +20,20 @@ pub fn check_ack(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, nodes: 
         let number = nodes.iter().position(|node| node == home);
         number.is_some_and(|number| truth.copies[number].held(key, outcome.dot))
     };
-    let mut synced: Vec<NodeId> = of.homes.iter().copied().filter(holds).collect();
-    for (home, stand_in) in &outcome.hinted {
-        if !synced.contains(home) && !synced.contains(stand_in) && holds(stand_in) {
-            synced.push(*stand_in);
-        }
-    }
-    let needed = usize::from(w).min(of.homes.len());
     let dot = name(outcome.dot);
-    if synced.len() < needed {
-        return Some(format!(
-            "{dot} of {:?} is acknowledged, but synced on {synced:?} only",
-            of.place.key
-        ));
+    for (homes, needed) in truth.quorums(key, outcome, w) {
+        let mut synced: Vec<NodeId> = homes.iter().copied().filter(holds).collect();
+        for (home, stand_in) in &outcome.hinted {
+            if homes.contains(home) && !synced.contains(home) && !synced.contains(stand_in) && holds(stand_in) {
+                synced.push(*stand_in);
+            }
+        }
+        if synced.len() < needed {
+            return Some(format!(
+                "{dot} of {:?} is acknowledged, but synced on {synced:?} only",
+                of.place.key
+            ));
+        }
     }
     // A stand-in that coordinated may have handed off its hint by now.
     let coordinator = nodes.iter().position(|node| *node == outcome.coordinator);

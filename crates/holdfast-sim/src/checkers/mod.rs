@@ -10,6 +10,7 @@ pub mod converged;
 pub mod dots;
 pub mod durable;
 pub mod forgotten;
+pub mod layouts;
 pub mod linearizable;
 pub mod listing;
 pub mod lives;
@@ -80,6 +81,16 @@ pub enum Promise {
     OneOutcome,
     /// A bucket has one creator, and is not deleted with an acknowledged object in it.
     BucketsKept,
+    /// Each epoch has one layout, and an operator gets the one of the preview (rule L2).
+    OneLayoutPerEpoch,
+    /// A node never goes back to an older layout, unless it loses its disk (rule L4).
+    EpochsNeverFall,
+    /// Every layout spreads the homes over as many zones as it can (rule L1).
+    ZonesKept,
+    /// A former home drops a row only when all homes have it, and keeps nothing in the end (rule L5).
+    HandedOver,
+    /// No request fails if changes of the members are the only disturbance.
+    ChangesUnnoticed,
 }
 
 impl Promise {
@@ -98,6 +109,7 @@ impl Promise {
                 | Self::UploadsKept
                 | Self::Linearizable
                 | Self::BucketsKept
+                | Self::ChangesUnnoticed
         )
     }
 }

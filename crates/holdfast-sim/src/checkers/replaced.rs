@@ -32,7 +32,10 @@ pub fn acknowledged(monitor: &mut Monitor, now_us: u64, write: WriteIx, outcome:
         );
         return monitor.violated(now_us, Promise::HonestAnswers, what);
     }
-    let by_homes = outcome.written.len() >= usize::from(of.settings.w).min(of.homes.len());
+    let by_homes = truth
+        .quorums(key, outcome, of.settings.w)
+        .iter()
+        .all(|(homes, needed)| homes.iter().filter(|home| outcome.written.contains(home)).count() >= *needed);
     if !by_homes {
         // The homes may not know the write, so it is concurrent with what they do meanwhile.
         monitor.coverage.note(Situation::SloppyAcks);

@@ -8,6 +8,7 @@ use holdfast_core::ids::{ActorId, BucketId, Dot, NodeId, RequestId, Tick, Upload
 use holdfast_core::place::Place;
 use holdfast_core::record::{Record, Version};
 use holdfast_core::request::{List, ListOutcome, PageEntry, PutOutcome, UploadInfo, UploadState};
+use holdfast_core::storage::Space;
 use holdfast_core::wire::encoded::EncodedRecord;
 
 use super::acked_kept::AckScope;
@@ -277,7 +278,7 @@ fn an_answer_needs_synced_copies_the_coordinators_among_them() {
     };
     let seq = holdfast_core::storage::WriteSeq(1);
     for node in [NodeIx(0), NodeIx(1)] {
-        history.monitor.truth.copies[node.0].written(seq, key, context(&[made.version.dot]));
+        history.monitor.truth.copies[node.0].written(seq, key, Space::Rows, context(&[made.version.dot]));
     }
     let check = |history: &History, coordinator| {
         durable::check_ack(&history.monitor.truth, key, &outcome(coordinator), 2, &HOMES)
@@ -298,11 +299,11 @@ fn a_hint_is_kept_until_its_home_has_had_all_of_it() {
     let home = NodeIx(1);
     let check = |history: &History| durable::check_hint_settled(&history.monitor.truth, key, &hint, home);
     let seq = holdfast_core::storage::WriteSeq(1);
-    history.monitor.truth.copies[1].written(seq, key, hint.context().clone());
+    history.monitor.truth.copies[1].written(seq, key, Space::Rows, hint.context().clone());
     assert!(check(&history).is_some(), "written is not synced");
     history.monitor.truth.copies[1].synced(seq);
     assert_eq!(check(&history), None);
-    history.monitor.truth.copies[1].written(holdfast_core::storage::WriteSeq(2), key, Context::new());
+    history.monitor.truth.copies[1].written(holdfast_core::storage::WriteSeq(2), key, Space::Rows, Context::new());
     history.monitor.truth.copies[1].synced(holdfast_core::storage::WriteSeq(2));
     assert_eq!(check(&history), None, "what was forgotten since is another rule's");
 }

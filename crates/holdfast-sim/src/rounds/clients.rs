@@ -175,7 +175,7 @@ impl RacingClients {
         });
         call.begun_us.get_or_insert(world.now_us);
         let gateway = world.gateway_number().filter(|_| self.rng.per_mille(300));
-        let member = gateway.unwrap_or_else(|| self.rng.below(world.members.len() as u64) as usize);
+        let member = gateway.unwrap_or_else(|| *self.rng.pick(&world.entrances()));
         let request = ClientRequest {
             request: call.id,
             deadline_ms: 5_000,

@@ -32,10 +32,10 @@ struct RacingRun {
 }
 
 pub(crate) fn run(seed: u64, options: RunOptions) -> SeedReport {
-    let plan = SeedPlan::draw(seed);
+    let plan = options.plan(seed);
     let mut run = RacingRun {
         world: World::new(&plan, layout(plan.members, plan.partition_bits), options.planted),
-        monitor: Monitor::new(plan.members, Trace::new(options.detail)),
+        monitor: Monitor::new(plan.machines(), Trace::new(options.detail)),
         clients: RacingClients::new(&plan),
     };
     run.monitor.chosen = Some(ChosenVersions::default());
@@ -64,6 +64,11 @@ impl RacingRun {
 
         self.world.heal(&mut self.monitor);
         self.clients.enter(Phase::Settling, &mut self.world);
+        if plan.changes.is_some() {
+            self.until("end the change", |run| run.world.have_changes_ended())?;
+            self.world.victim_returns(&mut self.monitor);
+            self.until("stop the removed node", |run| run.world.have_changes_ended())?;
+        }
         self.until("settle every unknown outcome", |run| {
             run.clients.is_idle() && run.world.are_all_sound()
         })?;
@@ -77,6 +82,7 @@ impl RacingRun {
         })?;
         self.world.reconnect_all(&mut self.monitor);
         self.until("make the homes equal", Self::are_homes_equal)?;
+        self.world.check_former_homes(&mut self.monitor);
         for of in &self.world.members {
             if let Process::Up(node) = &of.process {
                 self.monitor.coverage.add(Situation::RoundsOutbid, node.rounds().outbid);

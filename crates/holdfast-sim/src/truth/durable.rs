@@ -1,27 +1,34 @@
 //! What each disk would have after a power cut: the context of each key's copy at the last
 //! completed sync.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use holdfast_core::context::Context;
 use holdfast_core::ids::Dot;
-use holdfast_core::storage::WriteSeq;
+use holdfast_core::storage::{Space, WriteSeq};
 
 use super::KeyIx;
 
 /// The copies of one node.
 #[derive(Clone, Debug, Default)]
 pub struct DurableCopies {
-    durable: BTreeMap<KeyIx, Context>,
+    /// A former home can have both a row and a hint of a key.
+    durable: BTreeMap<(KeyIx, Space), Context>,
+    /// Keys whose copy went to the homes of a later layout.
+    handed_over: BTreeSet<KeyIx>,
     once: BTreeMap<KeyIx, Context>,
-    pending: VecDeque<(WriteSeq, KeyIx, Context)>,
+    pending: VecDeque<(WriteSeq, (KeyIx, Space), Context)>,
     was_replaced: bool,
 }
 
 impl DurableCopies {
     /// A row was written and is not synced yet.
-    pub fn written(&mut self, seq: WriteSeq, key: KeyIx, context: Context) {
-        self.pending.push_back((seq, key, context));
+    pub fn written(&mut self, seq: WriteSeq, key: KeyIx, space: Space, context: Context) {
+        self.pending.push_back((seq, (key, space), context));
+    }
+
+    pub fn hand_over(&mut self, key: KeyIx) {
+        self.handed_over.insert(key);
     }
 
     /// Everything up to a batch is durable.
@@ -30,7 +37,7 @@ impl DurableCopies {
             && *written <= seq
             && let Some((_, key, context)) = self.pending.pop_front()
         {
-            self.once.entry(key).or_default().merge(&context);
+            self.once.entry(key.0).or_default().merge(&context);
             self.durable.insert(key, context);
         }
     }
@@ -48,10 +55,10 @@ impl DurableCopies {
         self.was_replaced = true;
     }
 
-    /// Whether a copy that covers the dot is on the disk, or was on the disk that was lost.
+    /// Whether a copy that covers the dot is on the disk, or was until it was lost or handed over.
     #[must_use]
     pub fn held(&self, key: KeyIx, dot: Dot) -> bool {
-        self.holds(key, dot) || self.was_replaced && self.once_covered(key, dot)
+        self.holds(key, dot) || (self.was_replaced || self.handed_over.contains(&key)) && self.once_covered(key, dot)
     }
 
     /// Whether a copy that covers the dot was ever durable.
@@ -70,6 +77,10 @@ impl DurableCopies {
     /// Whether a copy that covers the dot is durable now.
     #[must_use]
     pub fn holds(&self, key: KeyIx, dot: Dot) -> bool {
-        self.durable.get(&key).is_some_and(|context| context.covers(dot))
+        [Space::Rows, Space::Hints].into_iter().any(|space| {
+            self.durable
+                .get(&(key, space))
+                .is_some_and(|context| context.covers(dot))
+        })
     }
 }

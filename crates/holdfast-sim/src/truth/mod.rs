@@ -17,14 +17,17 @@ mod index_set;
 mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::content::{Content, Manifest};
 use holdfast_core::context::Context;
-use holdfast_core::ids::{ActorId, BucketId, Dot, Life, NodeId, RequestId, Tick};
+use holdfast_core::ids::{ActorId, BucketId, Dot, Life, NodeId, RequestId, SYSTEM_BUCKET, Tick};
+use holdfast_core::layout::{Layout, N_ALL};
 use holdfast_core::place::Place;
 use holdfast_core::record::Record;
+use holdfast_core::request::PutOutcome;
 
 pub use durable::DurableCopies;
 pub use index_set::IndexSet;
@@ -139,6 +142,7 @@ pub struct DotTruth {
 pub struct KeyTruth {
     pub place: Place,
     pub settings: BucketSettings,
+    /// In the newest layout.
     pub homes: Vec<NodeId>,
     /// In the order in which they were issued.
     pub dots: Vec<DotTruth>,
@@ -164,6 +168,20 @@ pub struct Truth {
     /// What each disk would have after a power cut, by the number of the node.
     pub copies: Vec<DurableCopies>,
     pub uploads: UploadsTruth,
+    /// Whether the layout has changed.
+    pub has_moved: bool,
+    /// The layout in which a write was answered, by its coordinator, dot and homes.
+    answered_in: BTreeMap<(NodeId, Dot, Vec<NodeId>), Arc<Layout>>,
+}
+
+/// The N of a bucket. The registry's grows with the cluster.
+#[must_use]
+pub fn copies_of(settings: &BucketSettings) -> u8 {
+    if settings.id == SYSTEM_BUCKET {
+        N_ALL
+    } else {
+        settings.n
+    }
 }
 
 impl Truth {
@@ -196,6 +214,43 @@ impl Truth {
             forgotten: IndexSet::new(),
         });
         key
+    }
+
+    /// A newer layout was chosen.
+    pub fn follow(&mut self, layout: &Layout) {
+        self.has_moved = true;
+        for key in &mut self.keys {
+            key.homes = layout.homes(key.place.partition, copies_of(&key.settings)).collect();
+        }
+    }
+
+    /// A coordinator answers a write while it has this layout.
+    pub fn answer_in(&mut self, outcome: &PutOutcome, layout: Arc<Layout>) {
+        self.answered_in.insert(
+            (outcome.coordinator, outcome.dot, outcome.preference_list.clone()),
+            layout,
+        );
+    }
+
+    /// The old and the new homes of an answered write, and how many of each must have it (rules B2, L3).
+    #[must_use]
+    pub fn quorums(&self, key: KeyIx, outcome: &PutOutcome, w: u8) -> [(Vec<NodeId>, usize); 2] {
+        let of = self.of(key);
+        let (partition, n) = (of.place.partition, copies_of(&of.settings));
+        let sets = match self
+            .answered_in
+            .get(&(outcome.coordinator, outcome.dot, outcome.preference_list.clone()))
+        {
+            Some(layout) => [
+                layout.old_homes(partition, n).collect(),
+                layout.new_homes(partition, n).to_vec(),
+            ],
+            None => [of.homes.clone(), Vec::new()],
+        };
+        sets.map(|homes| {
+            let needed = homes.len().min(if n == N_ALL { homes.len() / 2 + 1 } else { w.into() });
+            (homes, needed)
+        })
     }
 
     /// The key of a row on disk.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::content::StoredBody;
 use holdfast_core::ids::{BucketId, ObjectKey, SYSTEM_BUCKET};
-use holdfast_core::layout::Layout;
 use holdfast_core::place::Place;
 use holdfast_core::registry::{bucket_id, system_settings};
 use holdfast_core::request::{Answer, Put, PutValue, Request};
@@ -14,8 +13,7 @@ use super::operation::PlannedRequest;
 use super::{TaskContext, fresh_request};
 use crate::plan::{BucketPlan, ContextStyle, SeedPlan};
 use crate::rng::Rng;
-use crate::truth::{ClientContext, KeyIx, Truth, WrittenObject};
-use crate::world::World;
+use crate::truth::{ClientContext, KeyIx, Truth, WrittenObject, copies_of};
 
 /// Contexts of a key that clients remember.
 const KNOWN_MAX: usize = 6;
@@ -35,7 +33,6 @@ pub struct TestBucket {
 pub struct TestBuckets {
     buckets: Vec<TestBucket>,
     pub(crate) system: TestBucket,
-    layout: std::sync::Arc<Layout>,
 }
 
 /// What clients have seen.
@@ -100,7 +97,7 @@ impl ClientMemory {
 }
 
 impl TestBuckets {
-    pub(super) fn new(plan: &SeedPlan, world: &World, rng: &mut Rng) -> Self {
+    pub(super) fn new(plan: &SeedPlan, rng: &mut Rng) -> Self {
         let target = |bucket: &BucketPlan| TestBucket {
             name: bucket.name.clone(),
             settings: BucketSettings {
@@ -128,7 +125,6 @@ impl TestBuckets {
         Self {
             buckets: plan.buckets.iter().map(target).collect(),
             system,
-            layout: world.layout.clone(),
         }
     }
 
@@ -151,9 +147,9 @@ impl TestBuckets {
 impl TaskContext<'_> {
     /// Adds a key to the true history, unless it is known.
     pub(crate) fn key(&mut self, target: &TestBucket, name: &str) -> KeyIx {
-        let layout = &self.buckets.layout;
+        let layout = &self.world.layout;
         let place = Place::of(&target.settings, name, layout.partition_bits());
-        let homes = layout.homes(place.partition, target.settings.n).collect();
+        let homes = layout.homes(place.partition, copies_of(&target.settings)).collect();
         self.monitor.truth.key(place, target.settings, homes)
     }
 

@@ -100,11 +100,13 @@ fn note_step(now_us: u64, monitor: &mut Monitor, step: &UploadStep) {
 
 /// Checks that stand-ins replaced only homes that were reported as down, and the one whose disk
 /// rots, because a damaged copy does not count.
-fn homes_first(of: &KeyTruth, got: &GetOutcome, r: u8, rotting: Option<NodeId>) -> Option<String> {
+fn homes_first(of: &KeyTruth, got: &GetOutcome, r: u8, rotting: Option<NodeId>, has_moved: bool) -> Option<String> {
     let has_answered = |home: &NodeId| got.clocks.iter().any(|(node, _)| node == home);
-    let answered = of.homes.iter().filter(|home| has_answered(home)).count();
-    let damaged = rotting.filter(|home| of.homes.contains(home) && !has_answered(home) && !got.down.contains(home));
-    let due = usize::from(r).min(of.homes.len() - got.down.len() - usize::from(damaged.is_some()));
+    // The read may have run in an earlier layout.
+    let homes = if has_moved { &got.preference_list } else { &of.homes };
+    let answered = homes.iter().filter(|home| has_answered(home)).count();
+    let damaged = rotting.filter(|home| homes.contains(home) && !has_answered(home) && !got.down.contains(home));
+    let due = usize::from(r).min(homes.len() - got.down.len() - usize::from(damaged.is_some()));
     (answered < due).then(|| {
         format!(
             "a read of {:?} has answers from {answered} homes, but needs {due}",
@@ -137,7 +139,7 @@ fn got_record(
         // home may have answered after all.
         let gave_up_us = monitor.gave_up_us.get(&got.coordinator).copied().unwrap_or(0);
         if gave_up_us < asked_us {
-            let found = homes_first(monitor.truth.of(key), got, r, monitor.rotting);
+            let found = homes_first(monitor.truth.of(key), got, r, monitor.rotting, monitor.truth.has_moved);
             monitor.report(now_us, Promise::HomesFirst, found);
         }
     }

@@ -35,6 +35,9 @@ pub use operation::{OperationResult, PlannedRequest};
 /// Requests that go through the gateway, per mille, if there is one.
 const THROUGH_GATEWAY: u64 = 400;
 
+/// The deadline of requests that must not fail while members change, in milliseconds.
+const CALM_DEADLINE_MS: u32 = 5_000;
+
 /// What a task needs to make its next request.
 pub(crate) struct TaskContext<'a> {
     pub(crate) world: &'a mut World,
@@ -103,9 +106,9 @@ pub struct Workload {
 impl Workload {
     /// Clients that will first create the buckets.
     #[must_use]
-    pub fn new(plan: &SeedPlan, world: &World) -> Self {
+    pub fn new(plan: &SeedPlan) -> Self {
         let mut rng = Rng::new(plan.seed, Stream::Workload);
-        let buckets = TestBuckets::new(plan, world, &mut rng);
+        let buckets = TestBuckets::new(plan, &mut rng);
         Self {
             clients: (0..plan.clients).map(|_| Client::default()).collect(),
             tokens: BTreeMap::new(),
@@ -306,6 +309,9 @@ impl Workload {
         let member = gateway.unwrap_or(member);
         if operation.attempts > 0 {
             monitor.coverage.note(Situation::Retries);
+        }
+        if world.is_calm() {
+            operation.ask.deadline_ms = CALM_DEADLINE_MS;
         }
         operation.attempts += 1;
         operation.asked_us = world.now_us;

@@ -90,15 +90,17 @@ impl Operation {
     /// The member for the next attempt: often the one that started last, because it knows least,
     /// and rarely the same one again.
     pub(super) fn choose_member(&mut self, rng: &mut Rng, world: &World) -> usize {
-        let count = world.members.len() as u64;
-        let newest = (0..world.members.len())
+        let entrances = world.entrances();
+        let newest = entrances
+            .iter()
+            .copied()
             .max_by_key(|member| world.members[*member].up_since_us)
             .unwrap_or(0);
         let is_fresh = world.now_us < world.members[newest].up_since_us + FRESH_US;
         let to_newest = rng.per_mille(if is_fresh { 700 } else { 200 });
-        let mut member = if to_newest { newest } else { rng.below(count) as usize };
+        let mut member = if to_newest { newest } else { *rng.pick(&entrances) };
         if self.attempts > 0 && member == self.member && rng.per_mille(800) {
-            member = (member + 1) % world.members.len();
+            member = entrances[entrances.partition_point(|other| *other <= member) % entrances.len()];
         }
         self.member = member;
         member

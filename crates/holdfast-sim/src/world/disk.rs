@@ -1,7 +1,9 @@
 //! A node's disk: the in-memory store, and a log of what each step wrote, for the checkers.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use holdfast_core::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
 use holdfast_core::wire::hint::{decode_owed, row_in_hint};
 use holdfast_store::MemoryStore;
@@ -27,9 +29,41 @@ pub struct RecordingDisk {
     changes: Vec<RowChange>,
     chunk_operations: Vec<ChunkToken>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
+    /// Chunks that the disk held when it was told to remove them.
+    removed: BTreeSet<(Partition, ChunkId)>,
+    /// The keys of all hints for chunks that it has had.
+    hinted: BTreeSet<Vec<u8>>,
 }
 
 impl RecordingDisk {
+    #[must_use]
+    pub fn chunk_header(&self, (partition, id): (Partition, ChunkId)) -> Option<ChunkHeader> {
+        let before = match id.index.checked_sub(1) {
+            Some(index) => ChunkId { index, ..id },
+            None => ChunkId {
+                part: PartId(id.part.0.checked_sub(1)?),
+                index: u32::MAX,
+            },
+        };
+        self.store
+            .chunks(partition, Some(before), 1)
+            .ok()?
+            .pop()
+            .filter(|header| header.id == id)
+    }
+
+    #[must_use]
+    pub fn has_had_chunk(&self, chunk: (Partition, ChunkId)) -> bool {
+        self.removed.contains(&chunk) || self.chunk_header(chunk).is_some()
+    }
+
+    /// Whether the node took a chunk as a stand-in.
+    #[must_use]
+    pub fn was_hinted(&self, id: ChunkId) -> bool {
+        let name = [&id.part.0.to_be_bytes()[..], &id.index.to_be_bytes()].concat();
+        self.hinted.iter().any(|key| key.ends_with(&name))
+    }
+
     /// Rows changed since the last call.
     pub fn take_changes(&mut self) -> Vec<RowChange> {
         std::mem::take(&mut self.changes)
@@ -74,6 +108,9 @@ impl Storage for RecordingDisk {
     fn write(&mut self, batch: Batch) -> WriteSeq {
         let seq = WriteSeq(self.store.last_write().0 + 1);
         for (space, key, value) in &batch.changes {
+            if *space == Space::ChunkHints {
+                self.hinted.insert(key.clone());
+            }
             if matches!(space, Space::Rows | Space::Hints | Space::Uploads) {
                 let row = |value: Bytes| match space {
                     Space::Hints => row_in_hint(&value).ok().map(Bytes::copy_from_slice),
@@ -117,6 +154,9 @@ impl Storage for RecordingDisk {
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         self.chunk_operations.push(token);
+        for chunk in &chunks {
+            self.removed.extend(self.chunk_header(*chunk).map(|_| *chunk));
+        }
         self.removals.push(chunks.clone());
         self.store.remove_chunks(token, chunks);
     }

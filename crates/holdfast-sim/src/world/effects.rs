@@ -3,6 +3,7 @@
 
 use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::layout::LayoutStamp;
 use holdfast_core::member::facts::Trust;
 use holdfast_core::message::{Comparison, Envelope, Message, Refusal, ShardRows, WalkEnd, WritePurpose};
 use holdfast_core::node::{Input, Node};
@@ -15,7 +16,7 @@ use holdfast_store::memory::{ChunkFault, StoreEvent};
 use super::disk::RowChange;
 use super::lifecycle::LIVES_KEPT_FEW;
 use super::{ClientEvent, Event, Process, RareWork, World};
-use crate::checkers::{Promise, clocks, dots, durable, forgotten};
+use crate::checkers::{Promise, clocks, dots, durable, forgotten, layouts};
 use crate::coverage::Situation;
 use crate::monitor::{Cause, Monitor};
 use crate::trace_text;
@@ -35,9 +36,21 @@ impl World {
         let (Process::Up(node) | Process::Starting(node, _) | Process::Stopping(node, _)) = &of.process else {
             return;
         };
-        let actor = node.actor();
+        let (actor, layout) = (node.actor(), node.layout().clone());
         for change in of.disk.take_changes() {
-            for home in &change.settled_homes {
+            let homes = (layout.stamp() != LayoutStamp::FOUNDING)
+                .then(|| monitor.homes_in(&layout, &change))
+                .flatten();
+            let is_home = |node: &NodeId| homes.as_ref().is_none_or(|homes| homes.contains(node));
+            if change.after.is_none() && change.space != Space::Hints && !is_home(&self.ids[member]) {
+                let homes: Vec<NodeIx> = (0..self.ids.len())
+                    .filter(|home| is_home(&self.ids[*home]))
+                    .map(NodeIx)
+                    .collect();
+                monitor.row_handed_over(self.now_us, NodeIx(member), &change, &homes);
+                continue;
+            }
+            for home in change.settled_homes.iter().filter(|home| is_home(home)) {
                 if let Some(home) = self.ids.iter().position(|id| id == home) {
                     monitor.hint_settled(self.now_us, &change, NodeIx(home));
                 }
@@ -47,11 +60,32 @@ impl World {
             }
             monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
         }
-        for chunks in self.members[member].disk.take_removals() {
+        for mut chunks in self.members[member].disk.take_removals() {
+            chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
             self.check_removal(monitor, chunks);
         }
         for effect in effects {
+            if let Effect::Answer(_, Answer::Put(outcome))
+            | Effect::Send(
+                _,
+                Envelope {
+                    message:
+                        Message::ForwardReply {
+                            answer: Answer::Put(outcome),
+                            ..
+                        },
+                    ..
+                },
+            ) = &effect
+                && outcome.coordinator == self.ids[member]
+                && let Some(layout) = self.plan.changes.and(self.members[member].layout.clone())
+            {
+                monitor.truth.answer_in(outcome, layout);
+            }
             match effect {
+                _ if self.members[member].has_left => {}
+                Effect::LayoutChanged(layout) => self.layout_adopted(monitor, member, &layout),
+                Effect::LayoutAnswer(token, result) => self.change_answered(monitor, token, &result),
                 Effect::Send(to, envelope) => self.send(monitor, member, to, envelope),
                 Effect::Answer(token, answer) => self.answer(monitor, member, token, answer),
                 Effect::Datagram(to, bytes) => self.send_datagram(monitor, member, to, &bytes),
@@ -68,6 +102,9 @@ impl World {
                 // The registry is compared with the disk at the end of the run.
                 Effect::RegistryChanged(_) | Effect::Found(..) => {}
             }
+        }
+        if self.members[member].has_left {
+            return self.retire(monitor, member);
         }
         self.plan_disk(member);
         self.plan_timer(member);
@@ -90,7 +127,7 @@ impl World {
             Cause::Handed(_, by) | Cause::Granted(by) => by,
             Cause::Other => return None,
         };
-        let homes = monitor.begun(node.actor(), change)?;
+        let homes = monitor.begun(node.actor(), node.layout(), change)?;
         let views = node.members(of.clock.read(self.now_us));
         let heard: Vec<i64> = views.iter().filter_map(|view| view.clock_ahead_ms).collect();
         let others = views.iter().filter(|view| view.node != of.id && view.node != by);
@@ -104,10 +141,14 @@ impl World {
     /// Checks a removal against all disks, once: every member is asked to remove the same chunks,
     /// one after another.
     fn check_removal(&mut self, monitor: &mut Monitor, chunks: Vec<(Partition, ChunkId)>) {
-        if self.removed_last == chunks {
+        if chunks.is_empty() || self.removed_last == chunks {
             return;
         }
-        let members = self.members.iter().enumerate().filter(|(_, of)| !of.is_old_copy);
+        let members = self
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(_, of)| !of.is_old_copy && self.layout.role(of.id).is_some());
         let disks: Vec<(usize, &MemoryStore)> = members.map(|(member, of)| (member, &of.disk.store)).collect();
         let found = forgotten::check(&disks, &chunks);
         monitor.report(self.now_us, Promise::LiveChunksKept, found);
@@ -254,7 +295,9 @@ impl World {
             envelope.message,
             Message::Round { .. } | Message::Read { .. } | Message::List { .. }
         );
-        if is_at_risk && monitor.chosen.is_some() && !self.healed && self.rng.per_mille(self.plan.round_loss) {
+        if is_at_risk && monitor.chosen.is_some() && !self.healed && self.rng.per_mille(self.plan.round_loss)
+            || self.disturb_change(monitor, [from, to], &envelope.message)
+        {
             return monitor.trace.line(self.now_us, || {
                 format!("n{from} -> n{to} LOST: {}", trace_text::envelope(&envelope))
             });
@@ -332,6 +375,13 @@ impl World {
 
     pub(super) fn answer(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, answer: Answer) {
         let in_flight = self.in_flight.remove(&token);
+        if self.is_calm() {
+            monitor.report(
+                self.now_us,
+                Promise::ChangesUnnoticed,
+                layouts::check_undisturbed(&answer),
+            );
+        }
         if let Answer::Put(outcome) = &answer
             && let Some((write, w)) = in_flight.and_then(|at| at.write)
         {
@@ -452,5 +502,9 @@ fn wanted_us(node: &Node, rare: RareWork) -> Option<u64> {
         node.next_compare_us().filter(|_| compares),
     ];
     let rare = sweeps.into_iter().chain(scrubs).flatten();
-    node.next_operation_us().into_iter().chain(rare).min()
+    node.next_operation_us()
+        .into_iter()
+        .chain(node.next_layout_us())
+        .chain(rare)
+        .min()
 }

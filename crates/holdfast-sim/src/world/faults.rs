@@ -24,16 +24,26 @@ impl World {
     pub fn plan_faults(&mut self, over_us: u64) {
         for _ in 0..self.faults_left {
             let at_us = self.now_us + self.fault_rng.below(over_us);
-            self.queue.push(at_us, Event::BeginFault);
+            self.queue.push(at_us, Event::BeginFault(None));
+        }
+        self.faults_from_us = Some(self.now_us);
+        if let Some(changes) = self.plan.changes {
+            self.queue
+                .push(self.now_us + super::members::CONNECTED_US, Event::Operate);
+            if changes.has_death {
+                self.queue
+                    .push(self.now_us + self.change_rng.below(over_us * 2 / 3), Event::VictimDies);
+            }
         }
     }
 
-    pub(super) fn begin_fault(&mut self, monitor: &mut Monitor) {
+    pub(super) fn begin_fault(&mut self, monitor: &mut Monitor, aimed_at: Option<usize>) {
         if self.healed {
             return;
         }
         let kind = *self.fault_rng.pick(&self.plan.faults);
-        let member = self.fault_rng.below(self.members.len() as u64) as usize;
+        let entrances = self.entrances();
+        let member = aimed_at.unwrap_or_else(|| *self.fault_rng.pick(&entrances));
         let lasts_us = self.fault_rng.spread(300_000, 15_000_000);
         monitor.coverage.note(Situation::Faults);
         monitor.trace.mix([self.now_us, 4, kind as u64, member as u64]);
@@ -108,6 +118,7 @@ impl World {
     pub fn heal(&mut self, monitor: &mut Monitor) {
         monitor.trace.line(self.now_us, || "HEALED".to_owned());
         self.healed = true;
+        self.revive_if_awaited();
         self.network.heal(self.now_us);
         self.lost_answers = 0;
         for member in 0..self.members.len() {
@@ -165,7 +176,12 @@ impl World {
         // one is wrong.
         let mut others = (0..self.members.len()).filter(|other| *other != member);
         let is_only_one = others.all(|other| self.members[other].clock.offset_ms.unsigned_abs() <= NEAR_MS);
-        let is_far = self.fault_rng.per_mille(250) && is_only_one && self.members.len() > 2;
+        let has_three = self.plan.members > 2
+            && self
+                .plan
+                .changes
+                .is_none_or(|changes| changes.serving_min > 2 && !changes.has_death);
+        let is_far = self.fault_rng.per_mille(250) && is_only_one && has_three;
         let offset_ms = self.fault_rng.around_zero(if is_far { FAR_MS } else { NEAR_MS });
         monitor.trace.line(self.now_us, || {
             format!("the clock of n{member} is now off by {offset_ms} ms")

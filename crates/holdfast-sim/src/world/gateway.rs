@@ -52,6 +52,9 @@ impl World {
             return;
         }
         self.start_gateway(1);
+        if plan.is_calm() {
+            return;
+        }
         let mut rng = Rng::new(plan.seed, Stream::Gateway);
         for _ in 0..rng.below(DEATHS_MAX + 1) {
             self.queue.push(rng.below(plan.window_us), Event::GatewayDies);
@@ -62,16 +65,23 @@ impl World {
         let now = self.gateway_clock();
         // It knows one member and has to find the others.
         let first = self.ids[incarnation as usize % self.ids.len()];
-        let contacts = [(first, format!("{first}:9002"))];
+        // Where any member may leave, an operator must name them all.
+        let wanted: BTreeSet<NodeId> = self
+            .ids
+            .iter()
+            .copied()
+            .filter(|id| *id == first || self.plan.changes.is_some())
+            .collect();
+        let contacts: Vec<_> = wanted.iter().map(|id| (*id, format!("{id}:9002"))).collect();
         let machine = Gateway::new(now, self.cluster, u64::from(incarnation), &contacts, self.planted);
         self.gateway = Some(SimulatedGateway {
             machine,
             incarnation,
             timer_at_us: None,
             connected_to: vec![None; self.members.len()],
-            wanted: BTreeSet::from([first]),
+            wanted: wanted.clone(),
         });
-        self.plan_connections(&BTreeSet::from([first]));
+        self.plan_connections(&wanted);
     }
 
     /// Plans connections to these members.
@@ -139,7 +149,7 @@ impl World {
     pub(super) fn gateway_detects(&mut self, monitor: &mut Monitor, to: usize) {
         let reaches = self.reaches(self.members.len(), to);
         let node = self.ids[to];
-        if !reaches {
+        if !reaches && self.members[to].may_run() {
             // It retries for as long as it wants the connection. The run does not wait for that.
             let at_us = self.now_us + REDIAL_US;
             let from = self.members.len();

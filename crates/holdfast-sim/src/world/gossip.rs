@@ -12,7 +12,7 @@ use holdfast_core::member::state::MemberState;
 use holdfast_core::node::Input;
 use holdfast_core::wire::datagram::DATAGRAM_BYTES_MAX;
 
-use super::{Event, Process, World};
+use super::{Event, Process, SimulatedMachine, World};
 use crate::checkers::Promise;
 use crate::checkers::membership::{self, MemberPair};
 use crate::coverage::Situation;
@@ -128,6 +128,9 @@ impl World {
             .network
             .good_since(observer, of)
             .zip(self.network.good_since(of, observer));
+        let knows =
+            |one: &SimulatedMachine, other| one.layout.as_ref().is_some_and(|layout| layout.role(other).is_some());
+        let links_good_us = links_good_us.filter(|_| knows(one, other.id) && knows(other, one.id));
         let good_since_us = match (
             one.runs_since(self.now_us),
             other.runs_since(self.now_us),
@@ -139,7 +142,7 @@ impl World {
             _ => None,
         };
         let state = match &one.process {
-            Process::Up(node) => Some(node.member_state(one.clock.read(self.now_us), other.id)),
+            Process::Up(node) if knows(one, other.id) => Some(node.member_state(one.clock.read(self.now_us), other.id)),
             _ => None,
         };
         MemberPair {
@@ -155,7 +158,12 @@ impl World {
         let count = self.members.len();
         let pairs = (0..count).flat_map(move |observer| (0..count).map(move |of| (observer, of)));
         pairs
-            .filter(|(observer, of)| observer != of)
+            .filter(|(observer, of)| {
+                observer != of
+                    && [*observer, *of]
+                        .iter()
+                        .all(|member| self.layout.role(self.ids[*member]).is_some())
+            })
             .map(|(observer, of)| self.pair(observer, of))
     }
 
@@ -194,7 +202,8 @@ impl World {
     /// notice.
     pub fn absent(&mut self, monitor: &mut Monitor, member: usize, lasts_us: u64) {
         let id = self.ids[member];
-        let connected_to = (member + 1) % self.members.len();
+        let present = self.present();
+        let connected_to = present[present.partition_point(|other| *other <= member) % present.len()];
         self.feed(monitor, connected_to, Input::Maintain(id, true));
         self.kill(monitor, member, false, lasts_us);
     }

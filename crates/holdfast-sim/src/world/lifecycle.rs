@@ -6,7 +6,7 @@ use holdfast_core::ids::ActorId;
 use holdfast_core::node::{Input, Node};
 use holdfast_core::storage::{Storage, WriteSeq};
 
-use super::{ClientEvent, ClientIx, Event, Process, World};
+use super::{ClientIx, Event, Process, World};
 use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::{Cause, Monitor};
@@ -34,14 +34,14 @@ impl World {
         let fresh_actor = ActorId(self.rng.next_u64());
         let addresses = self.addresses();
         let of = &mut self.members[member];
-        if !of.is_down() {
+        let Some(layout) = of.first_layout.clone().filter(|_| of.is_down() && of.may_run()) else {
             return;
-        }
+        };
         of.clock.started_us = self.now_us;
         let config = NodeConfig {
             cluster: self.cluster,
             node: of.id,
-            layout: self.layout.clone(),
+            layout,
             fresh_actor,
             started_ms: of.clock.read(self.now_us).wall_ms,
             is_disk_lost: of.is_disk_lost,
@@ -64,7 +64,9 @@ impl World {
         of.incarnation += 1;
         match Node::start(config, &mut of.disk) {
             Ok((node, until)) => {
+                let layout = node.layout().clone();
                 of.process = Process::Starting(Box::new(node), until);
+                self.layout_adopted(monitor, member, &layout);
                 self.after_step(monitor, member, Cause::Other, Vec::new());
                 let of = &self.members[member];
                 if of.disk.store.last_synced() >= until {
@@ -96,8 +98,7 @@ impl World {
         for client in 0..self.plan.clients {
             if self.rng.per_mille(500) {
                 let at_us = self.now_us + self.rng.below(RUSH_US_MAX);
-                self.queue
-                    .push(at_us, Event::Client(ClientEvent::Wake(ClientIx(client))));
+                self.queue.push(at_us, Event::Rush(ClientIx(client)));
             }
         }
         for peer in 0..self.members.len() {

@@ -30,11 +30,15 @@ pub struct DiskBackup {
 impl World {
     /// The machine whose disk is affected.
     pub(super) fn victim(&self) -> usize {
-        (self.plan.seed % self.members.len() as u64) as usize
+        // Only the first joiner is a member for long enough.
+        (self.plan.seed % self.members.len().min(self.plan.members + 1) as u64) as usize
     }
 
     pub(super) fn lose_disk(&mut self, monitor: &mut Monitor, restart_after_us: u64) {
         let victim = self.victim();
+        if !self.members[victim].may_run() {
+            return;
+        }
         monitor.coverage.note(Situation::DisksLost);
         self.replace_disk(monitor, victim, MemoryStore::default(), None, restart_after_us);
     }
@@ -53,6 +57,7 @@ impl World {
         of.disk = RecordingDisk::default();
         of.disk.store = store;
         of.is_disk_lost = true;
+        of.layout = None;
         of.is_old_copy = copies.is_some();
         monitor.trace.line(self.now_us, || {
             format!("n{member} has another disk (old copy: {})", copies.is_some())
@@ -100,10 +105,14 @@ impl World {
         let victim = self.victim();
         let id = self.members[victim].id;
         let Some(copy) = self.old_copy.take() else { return };
-        let is_known = (0..self.members.len()).filter(|other| *other != victim).all(|other| {
-            self.facts_at(other, id)
-                .is_some_and(|facts| facts.boot > copy.boot || facts.tick_bound > copy.bound)
-        });
+        let is_known = self
+            .present()
+            .into_iter()
+            .filter(|other| *other != victim)
+            .all(|other| {
+                self.facts_at(other, id)
+                    .is_some_and(|facts| facts.boot > copy.boot || facts.tick_bound > copy.bound)
+            });
         let is_same = matches!(&self.members[victim].process, Process::Up(node) if node.actor() == copy.actor);
         if !is_same {
             return;
@@ -131,7 +140,7 @@ impl World {
     /// Whether every node trusts its disk, and none is about to restart.
     #[must_use]
     pub fn are_all_sound(&self) -> bool {
-        self.members.iter().all(|of| {
+        self.members.iter().filter(|of| of.may_run()).all(|of| {
             let clock = of.clock.read(self.now_us);
             matches!(&of.process, Process::Up(node) if node.trust() == Trust::Sound && !node.must_restart(clock))
         })

@@ -1,7 +1,10 @@
 //! A simulated machine: its clocks, its disk, and its process with the connections that this
 //! believes to have.
 
+use std::sync::Arc;
+
 use holdfast_core::ids::NodeId;
+use holdfast_core::layout::Layout;
 use holdfast_core::node::Node;
 use holdfast_core::storage::WriteSeq;
 
@@ -26,6 +29,16 @@ pub struct SimulatedMachine {
     /// Whether its disk is an old backup and the node has not noticed yet. What such a disk names
     /// may rightly be gone.
     pub is_old_copy: bool,
+    /// The layout that it starts with on an empty disk. `None`: it has not joined.
+    pub first_layout: Option<Arc<Layout>>,
+    /// The newest layout that it has had with this disk.
+    pub layout: Option<Arc<Layout>>,
+    /// When it last learned of a new member.
+    pub met_member_us: u64,
+    /// It does not start until the world revives it.
+    pub is_dead: bool,
+    /// It has found itself outside the layout.
+    pub has_left: bool,
     pub process: Process,
     /// Changes with every start and end, so that no event reaches a later process than it was meant
     /// for.
@@ -63,6 +76,11 @@ impl SimulatedMachine {
             disk: RecordingDisk::default(),
             is_disk_lost: false,
             is_old_copy: false,
+            first_layout: None,
+            layout: None,
+            met_member_us: 0,
+            is_dead: false,
+            has_left: false,
             process: Process::Down,
             incarnation: 0,
             kernel: [0; 16],
@@ -82,6 +100,11 @@ impl SimulatedMachine {
     }
 
     #[must_use]
+    pub const fn may_run(&self) -> bool {
+        self.first_layout.is_some() && !self.is_dead && !self.has_left
+    }
+
+    #[must_use]
     pub const fn is_up(&self) -> bool {
         matches!(self.process, Process::Up(_))
     }
@@ -96,10 +119,11 @@ impl SimulatedMachine {
         self.paused_until_us > now_us
     }
 
-    /// Since when the process has served without a pause.
+    /// Since when the process has served without a pause, and known all its members.
     #[must_use]
     pub fn runs_since(&self, now_us: u64) -> Option<u64> {
-        (self.is_up() && !self.is_paused(now_us)).then(|| self.up_since_us.max(self.paused_until_us))
+        (self.is_up() && !self.is_paused(now_us))
+            .then(|| self.up_since_us.max(self.paused_until_us).max(self.met_member_us))
     }
 
     /// Ends the process, whatever it was doing.

@@ -14,7 +14,9 @@ mod gossip;
 mod lifecycle;
 mod lost_disk;
 mod machine;
+mod members;
 mod network;
+mod operator;
 pub(crate) mod queue;
 mod rot;
 
@@ -122,6 +124,8 @@ enum Event {
         request: Box<ClientRequest>,
     },
     Client(ClientEvent),
+    /// Ends the pause of a client early.
+    Rush(ClientIx),
     Detect {
         from: usize,
         to: usize,
@@ -129,7 +133,12 @@ enum Event {
     Start {
         member: usize,
     },
-    BeginFault,
+    /// A fault strikes this machine, or any.
+    BeginFault(Option<usize>),
+    /// An operator asks for a change of the members.
+    Operate,
+    VictimDies,
+    VictimReturns,
     EndFault(Box<ActiveFault>),
     /// Restores the backup of a disk, if that is possible now.
     RestoreBackup,
@@ -172,6 +181,7 @@ pub struct World {
     pub members: Vec<SimulatedMachine>,
     /// The node ids of the members, by number.
     pub ids: Vec<NodeId>,
+    /// The newest layout that was chosen.
     pub layout: Arc<Layout>,
     plan: SeedPlan,
     /// The chunks of the last removal, which every member gets.
@@ -182,12 +192,18 @@ pub struct World {
     rng: Rng,
     fault_rng: Rng,
     gossip_rng: Rng,
+    change_rng: Rng,
+    asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
+    /// When the safety phase began.
+    faults_from_us: Option<u64>,
     queue: EventQueue<Event>,
     /// Events of gossip. They do not count when the run waits for silence.
     gossip_queue: EventQueue<Event>,
     network: Network,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
+    /// When each client last wanted to be woken.
+    wakes_us: Vec<u64>,
     next_token: u64,
     lost_answers: u64,
     uses_wire: bool,
@@ -204,11 +220,12 @@ impl World {
     #[must_use]
     pub fn new(plan: &SeedPlan, layout: Arc<Layout>, planted: Option<Planted>) -> Self {
         let mut rng = Rng::new(plan.seed, Stream::World);
-        let ids: Vec<NodeId> = layout.members().iter().map(|member| member.id).collect();
+        let ids: Vec<NodeId> = (1..=plan.machines() as u64).map(NodeId).collect();
         let members = ids
             .iter()
             .map(|id| {
                 let mut member = SimulatedMachine::new(*id, ids.len());
+                member.first_layout = layout.role(*id).map(|_| layout.clone());
                 member.clock.offset_ms = rng.around_zero(plan.clock_offset_ms);
                 member.clock.drift_ppm = rng.around_zero(200);
                 member.kernel = rng.next_u128().to_be_bytes();
@@ -223,11 +240,15 @@ impl World {
             planted,
             fault_rng: Rng::new(plan.seed, Stream::Faults),
             gossip_rng: Rng::new(plan.seed, Stream::Gossip),
+            change_rng: Rng::new(plan.seed, Stream::Changes),
+            asked_changes: BTreeMap::new(),
+            faults_from_us: None,
             queue: EventQueue::new(),
             gossip_queue: EventQueue::new(),
             network: Network::new(ids.len() + 1, plan.latency_us),
             gateway: None,
             in_flight: BTreeMap::new(),
+            wakes_us: vec![0; plan.clients],
             next_token: 0,
             lost_answers: 0,
             uses_wire: rng.per_mille(250),
@@ -260,6 +281,12 @@ impl World {
     #[must_use]
     pub fn awaited(&self) -> String {
         let of = |(at, member): (usize, &SimulatedMachine)| match &member.process {
+            Process::Up(node) if node.next_layout_us().is_some() => Some(format!(
+                ", n{at} is {:?} in epoch {} with {:?}",
+                node.trust(),
+                node.layout().epoch(),
+                node.move_progress()
+            )),
             Process::Up(node) if node.operations() > 0 => {
                 let wake_us = node.next_operation_us().map(|at_us| member.clock.true_us_of(at_us));
                 Some(format!(
@@ -275,6 +302,16 @@ impl World {
     #[must_use]
     pub fn plain_commit_ms(&self) -> u64 {
         self.plan.plain_commit_ms()
+    }
+
+    /// Whether changes of the members are the only disturbance now, so that no request may fail.
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        self.plan.is_calm()
+            && !self.healed
+            && self
+                .faults_from_us
+                .is_some_and(|from_us| from_us + members::CONNECTED_US <= self.now_us)
     }
 
     /// From now on, the world wakes nodes for sweeps.
@@ -297,6 +334,7 @@ impl World {
 
     /// Plans a [`ClientEvent::Wake`].
     pub fn wake(&mut self, client: ClientIx, after_us: u64) {
+        self.wakes_us[client.0] = self.now_us + after_us;
         self.queue
             .push(self.now_us + after_us, Event::Client(ClientEvent::Wake(client)));
     }
@@ -347,6 +385,10 @@ impl World {
             return WorldStep::Nodes;
         }
         match event {
+            // Each rush would otherwise add to the load for good, and changes bring many.
+            Event::Client(ClientEvent::Wake(client))
+                if self.plan.changes.is_some() && self.wakes_us[client.0] != at_us => {}
+            Event::Rush(client) => return WorldStep::Client(ClientEvent::Wake(client)),
             Event::Client(event) => return WorldStep::Client(event),
             Event::Deliver {
                 from,
@@ -386,7 +428,10 @@ impl World {
             Event::Arrive { member, token, request } => self.arrive(monitor, member, token, *request),
             Event::Detect { from, to } => self.detect(monitor, from, to),
             Event::Start { member } => self.start(monitor, member),
-            Event::BeginFault => self.begin_fault(monitor),
+            Event::BeginFault(member) => self.begin_fault(monitor, member),
+            Event::Operate => self.operate(monitor),
+            Event::VictimDies => self.victim_dies(monitor),
+            Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
             Event::RestoreBackup => self.restore_backup(monitor),
             Event::MoveDataAside { member, incarnation } => self.move_data_aside(monitor, member, incarnation),
@@ -456,8 +501,12 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::Arrive { member, .. }
         | Event::Detect { from: member, .. } => Some(*member),
         Event::Client(_)
+        | Event::Rush(_)
         | Event::Start { .. }
-        | Event::BeginFault
+        | Event::BeginFault(_)
+        | Event::Operate
+        | Event::VictimDies
+        | Event::VictimReturns
         | Event::EndFault(_)
         | Event::RestoreBackup
         | Event::MoveDataAside { .. }

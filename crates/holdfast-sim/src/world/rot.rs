@@ -121,7 +121,9 @@ impl World {
     /// Rows and chunks that another member has synced, too.
     fn things_others_have(&self, victim: usize) -> Vec<Thing> {
         let store = &self.members[victim].disk.store;
-        let others: Vec<&MemoryStore> = (0..self.members.len())
+        let others: Vec<&MemoryStore> = self
+            .present()
+            .into_iter()
             .filter(|other| *other != victim)
             .map(|other| &self.members[other].disk.store)
             .filter(|other| other.unsynced_count() == 0)

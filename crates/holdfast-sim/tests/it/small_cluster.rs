@@ -383,7 +383,10 @@ impl SmallCluster {
                         self.events.push(event);
                         continue;
                     }
-                    Effect::RegistryChanged(_) | Effect::Found(..) => continue,
+                    Effect::RegistryChanged(_)
+                    | Effect::Found(..)
+                    | Effect::LayoutChanged(_)
+                    | Effect::LayoutAnswer(..) => continue,
                 };
                 let to = to.0 as usize - 1;
                 if !self.cut.contains(&(at, to)) {

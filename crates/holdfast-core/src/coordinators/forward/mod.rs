@@ -13,6 +13,7 @@ use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::coordinators::stand_ins::may_stand_in;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep, Origin, unchanged, unknown};
 use crate::ids::{NodeId, Tick};
+use crate::layout::LayoutStamp;
 use crate::message::{Message, OpId};
 use crate::operation::{Operation, Progress};
 use crate::replica::step::About;
@@ -30,6 +31,8 @@ pub(crate) struct ForwardOp {
     attempt: ForwardAttempt,
     /// This node may coordinate the write if no home does.
     may_stand_in: bool,
+    /// The layout from which the homes were taken.
+    stamp: LayoutStamp,
 }
 
 impl ForwardOp {
@@ -51,6 +54,7 @@ impl ForwardOp {
             may_stand_in: may_stand_in(&request) || matches!(&request.what, Request::Put(put) if put.needs_round()),
             request,
             content_ms,
+            stamp: step.layout().stamp(),
         }
     }
 
@@ -105,8 +109,26 @@ impl ForwardOp {
         self.wait()
     }
 
+    /// Routes the write anew if its homes may have changed, and none of them can have begun it (rule L4).
+    fn begins_again(&self, step: &mut CoordinatorStep<'_>) -> bool {
+        let is_due = step.layout().stamp() != self.stamp
+            && self.request.what.needs_lease()
+            && self.attempt.granted_up_to() == Tick(0);
+        if is_due {
+            let request = ClientRequest {
+                deadline_ms: self.left_ms(step),
+                ..self.request.clone()
+            };
+            step.begin(self.origin, request);
+        }
+        is_due
+    }
+
     /// No home can be asked: this node stands in if it may.
     fn give_up(&self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.begins_again(step) {
+            return Progress::Done;
+        }
         let may_have_begun = self.attempt.asked() > 0;
         if self.may_stand_in {
             return self.stand_in(step, may_have_begun);
@@ -183,6 +205,9 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             _ => {}
         }
         self.attempt.refused();
+        if self.begins_again(step) {
+            return Progress::Done;
+        }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);
         }

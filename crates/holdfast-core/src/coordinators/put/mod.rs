@@ -245,6 +245,8 @@ impl PutOp {
                 self.wait_for_repair();
             }
             match self.round.tally.verdict() {
+                // The copy of a spare or a former home counts in no set, but its dot must be on its disk (rule Q1).
+                QuorumState::Met if self.awaits_uncounted_copy(step) => {}
                 QuorumState::Met if self.wants_second_round(step) => return self.begin_second_round(step),
                 QuorumState::Met if self.is_settling() && self.replacement_is_behind() => {
                     return self.fail(step, timed_out_write(&self.round.tally));
@@ -267,6 +269,10 @@ impl PutOp {
         } else {
             self.next_wake(step)
         }
+    }
+
+    fn awaits_uncounted_copy(&self, step: &CoordinatorStep<'_>) -> bool {
+        self.round.own_waits > 0 && self.round.tally.get(step.me()).is_none()
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
@@ -354,7 +360,10 @@ impl Operation<CoordinatorLayer> for PutOp {
             if self.is_answered() {
                 return Progress::Done;
             }
-            if self.round.tally.verdict() == QuorumState::Met && !self.wants_second_round(step) {
+            if self.round.tally.verdict() == QuorumState::Met
+                && !self.wants_second_round(step)
+                && !self.awaits_uncounted_copy(step)
+            {
                 self.answer_done(step);
                 return Progress::Done;
             }

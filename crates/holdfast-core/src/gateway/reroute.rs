@@ -1,0 +1,38 @@
+//! Looks up the route of a request again when none of its nodes takes it, because the members may
+//! have changed since the route was learned.
+
+use crate::chord::Lookup;
+use crate::gateway::request::{PendingRequest, RequestStage};
+use crate::gateway::{CONNECT_WAIT_MS, GatewayTurn};
+use crate::ids::Position;
+
+/// The first new route may come from a node that is behind itself.
+const REROUTES_MAX: u8 = 2;
+
+impl GatewayTurn<'_> {
+    /// Forgets the route of a request. Returns the request if it must fail.
+    pub(super) fn reroute(&mut self, mut pending: PendingRequest, may_have_moved: bool) -> Option<PendingRequest> {
+        if let Some(to) = pending.position {
+            self.gateway.routes.forget(to);
+        }
+        let (RequestStage::Forwarding(attempt), true) =
+            (&pending.stage, may_have_moved && pending.reroutes < REROUTES_MAX)
+        else {
+            return Some(pending);
+        };
+        pending.earlier = (attempt.asked() > 0, attempt.granted_up_to());
+        pending.reroutes += 1;
+        pending.sent_to.clear();
+        pending.connect_until_us = self.now.after_ms(CONNECT_WAIT_MS).min(pending.deadline_us);
+        pending.stage = RequestStage::Routing {
+            lookup: Lookup::new(
+                pending.position.unwrap_or(Position(0)),
+                self.gateway.known_nodes.chord_peers(),
+            ),
+            asked: None,
+        };
+        let op = self.new_op();
+        self.route(op, pending);
+        None
+    }
+}

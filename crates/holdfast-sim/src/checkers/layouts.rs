@@ -1,0 +1,120 @@
+//! *Each epoch has one layout, no node goes back to an older one, copies stay spread over zones,
+//! and former homes hand everything over* (rules L1 to L5).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use holdfast_core::ids::{BucketId, NodeId};
+use holdfast_core::layout::{Layout, LayoutStamp};
+use holdfast_core::node::Node;
+use holdfast_core::place::Place;
+use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::request::{Answer, ReadFault, WriteError, WriteFault};
+use holdfast_core::storage::{Space, Storage};
+
+use crate::trace_text;
+use crate::world::RecordingDisk;
+
+/// The layouts that any node has taken for chosen.
+#[derive(Default, Debug)]
+pub struct ChosenLayouts(BTreeMap<LayoutStamp, Arc<Layout>>);
+
+impl ChosenLayouts {
+    pub fn check_chosen(&mut self, layout: &Arc<Layout>) -> Option<String> {
+        let first = self.0.entry(layout.stamp()).or_insert_with(|| layout.clone());
+        (first != layout).then(|| {
+            format!(
+                "both {} and {} are chosen",
+                trace_text::layout(first),
+                trace_text::layout(layout)
+            )
+        })
+    }
+
+    /// An operator whose change was made has got the layout of its preview.
+    #[must_use]
+    pub fn check_preview(&self, stamp: LayoutStamp, preview: &Layout) -> Option<String> {
+        (self.0.get(&stamp).map(Arc::as_ref) != Some(preview)).then(|| {
+            format!(
+                "an operator was told wrongly that {} is chosen",
+                trace_text::layout(preview)
+            )
+        })
+    }
+}
+
+/// Checks two layouts that a node had with the same disk.
+#[must_use]
+pub fn check_rise(member: usize, before: &Layout, after: &Layout) -> Option<String> {
+    (after.stamp() < before.stamp())
+        .then(|| format!("n{member} went back from epoch {} to {}", before.epoch(), after.epoch()))
+}
+
+/// The homes of each partition are in as many zones as they can be.
+#[must_use]
+pub fn check_zones(layout: &Layout) -> Option<String> {
+    let all: BTreeSet<&String> = layout.serving().map(|member| &member.zone).collect();
+    layout.partitions().find_map(|partition| {
+        let homes = layout.new_homes(partition, N_DEFAULT);
+        let zones: BTreeSet<&String> = homes
+            .iter()
+            .filter_map(|home| Some(&layout.member(*home)?.zone))
+            .collect();
+        (zones.len() < homes.len().min(all.len()))
+            .then(|| format!("epoch {} has {partition:?} in {zones:?} of {all:?}", layout.epoch()))
+    })
+}
+
+/// `None` for the registry, which every member holds, and for a bucket that is gone.
+pub(crate) fn n_of(node: &Node, bucket: BucketId) -> Option<u8> {
+    node.registry().bucket_by_id(bucket).map(|bucket| bucket.settings.n)
+}
+
+/// Finds what a node holds without being its home. A stand-in keeps its chunks until they are garbage.
+#[must_use]
+pub fn check_nothing_left(id: NodeId, node: &Node, disk: &RecordingDisk) -> Option<String> {
+    let is_stray = |partition, bucket| n_of(node, bucket).is_some_and(|n| !node.layout().is_home(id, partition, n));
+    for space in [
+        Space::Rows,
+        Space::Bodies,
+        Space::Uploads,
+        Space::Parts,
+        Space::Registers,
+        Space::Proposals,
+        Space::Receipts,
+    ] {
+        let mut places = disk.store.rows(space).filter_map(|(key, _)| Place::parse(key));
+        if let Some((place, _)) = places.find(|(place, _)| is_stray(place.partition, place.bucket)) {
+            return Some(format!("still holds {space:?} of {:?}", place.key));
+        }
+    }
+    let mut chunks = node
+        .layout()
+        .partitions()
+        .flat_map(|partition| disk.chunks(partition, None, usize::MAX).unwrap_or_default());
+    let left = chunks.find(|chunk| is_stray(chunk.partition, chunk.owner.bucket) && !disk.was_hinted(chunk.id))?;
+    Some(format!("still holds chunk {:?}", left.id))
+}
+
+/// Checks an answer in a run without faults. A request may fail only because of what clients did.
+#[must_use]
+pub fn check_undisturbed(answer: &Answer) -> Option<String> {
+    let has_failed = match answer {
+        // The homes have answered, but another client has replaced the write meanwhile (rule D7).
+        Answer::WriteFailed(WriteError {
+            fault: WriteFault::TimedOut { needed, synced },
+            ..
+        }) => synced < needed,
+        Answer::WriteFailed(error) => !matches!(
+            error.fault,
+            WriteFault::TooManySiblings
+                | WriteFault::Unmet(_)
+                | WriteFault::BucketDeleting
+                | WriteFault::BucketDeleted
+                | WriteFault::NoSuchUpload
+        ),
+        Answer::ReadFailed(fault) => *fault != ReadFault::NoSuchUpload,
+        _ => false,
+    };
+    has_failed.then(|| format!("a request failed without any fault: {answer:?}"))
+}

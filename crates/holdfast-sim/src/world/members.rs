@@ -1,0 +1,241 @@
+//! Machines follow the layouts: one starts when a layout names it, and stops for good when it finds
+//! itself outside (rule G4). Faults and clients are aimed at the steps of a change.
+
+use std::sync::Arc;
+
+use holdfast_core::ids::{ChunkId, Partition};
+use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
+use holdfast_core::layout_message::{LayoutReply, LayoutRequest};
+use holdfast_core::message::Message;
+use holdfast_core::node::HandoverStage;
+
+use super::{ClientIx, Event, Process, RecordingDisk, SimulatedMachine, World};
+use crate::checkers::{Promise, layouts};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+
+/// A node has all its connections this long after its start.
+pub(super) const CONNECTED_US: u64 = 3_000_000;
+
+impl World {
+    /// The numbers of the members of the newest layout.
+    #[must_use]
+    pub fn present(&self) -> Vec<usize> {
+        (0..self.ids.len())
+            .filter(|member| self.layout.role(self.ids[*member]).is_some())
+            .collect()
+    }
+
+    /// The machines that clients use and faults strike. They include removed ones that still run.
+    #[must_use]
+    pub fn entrances(&self) -> Vec<usize> {
+        let is_ready = |member: usize| {
+            let of = &self.members[member];
+            member < self.plan.members || of.is_up() && of.up_since_us + CONNECTED_US <= self.now_us
+        };
+        let is_used = |member: &usize| self.members[*member].may_run() && (!self.plan.is_calm() || is_ready(*member));
+        (0..self.ids.len()).filter(is_used).collect()
+    }
+
+    /// A node has started with a layout, or adopted one.
+    pub(super) fn layout_adopted(&mut self, monitor: &mut Monitor, member: usize, layout: &Arc<Layout>) {
+        monitor.trace.line(self.now_us, || {
+            format!("n{member} has {}", crate::trace_text::layout(layout))
+        });
+        let of = &mut self.members[member];
+        if let Some(before) = of.layout.replace(layout.clone()) {
+            monitor.report(
+                self.now_us,
+                Promise::EpochsNeverFall,
+                layouts::check_rise(member, &before, layout),
+            );
+            if layout.members().iter().any(|other| before.role(other.id).is_none()) {
+                of.met_member_us = self.now_us;
+            }
+        }
+        if layout.role(of.id).is_none() {
+            of.has_left = true;
+        }
+        self.layout_chosen(monitor, layout);
+    }
+
+    fn layout_chosen(&mut self, monitor: &mut Monitor, layout: &Arc<Layout>) {
+        let found = monitor.layouts.check_chosen(layout);
+        monitor.report(self.now_us, Promise::OneLayoutPerEpoch, found);
+        if layout.stamp() <= self.layout.stamp() {
+            return;
+        }
+        monitor.report(self.now_us, Promise::ZonesKept, layouts::check_zones(layout));
+        monitor.truth.follow(layout);
+        let before = std::mem::replace(&mut self.layout, layout.clone());
+        for (member, of) in self.members.iter_mut().enumerate() {
+            if of.first_layout.is_none() && layout.role(of.id).is_some() {
+                of.first_layout = Some(layout.clone());
+                self.queue.push(
+                    self.now_us + self.change_rng.spread(1_000, 2_000_000),
+                    Event::Start { member },
+                );
+            }
+        }
+        if self.healed {
+            return self.revive_if_awaited();
+        }
+        self.count_change(monitor, &before);
+        for client in 0..self.plan.clients {
+            let after_us = self.change_rng.spread(10, 100_000);
+            self.queue.push(self.now_us + after_us, Event::Rush(ClientIx(client)));
+        }
+    }
+
+    fn count_change(&self, monitor: &mut Monitor, before: &Layout) {
+        let layout = &self.layout;
+        let has_same_goal = before.serving().eq(layout.serving());
+        let is_settled = before.is_joint() && !layout.is_joint() && has_same_goal;
+        let has_autopilot = self.plan.changes.is_some_and(|plan| plan.has_autopilot);
+        for (situation, is_met) in [
+            (Situation::SettledUnderLoad, is_settled),
+            (Situation::SettledWithoutFaults, is_settled && self.plan.is_calm()),
+            (
+                Situation::GrownFromOne,
+                is_settled && before.voters().count() == 1 && layout.voters().count() > 1,
+            ),
+            (
+                Situation::ShrunkToOne,
+                is_settled && before.voters().count() > 1 && layout.voters().count() == 1,
+            ),
+            (
+                Situation::PlansChanged,
+                before.is_joint() && layout.is_joint() && !has_same_goal,
+            ),
+            (
+                Situation::AutopilotRemovals,
+                has_autopilot && !before.is_joint() && !layout.with_role(MemberRole::Gone).is_empty(),
+            ),
+        ] {
+            monitor.coverage.add(situation, is_met.into());
+        }
+    }
+
+    /// Notes a step of a change, and may aim a fault at it. Returns whether the message is lost.
+    pub(super) fn disturb_change(&mut self, monitor: &mut Monitor, ends: [usize; 2], message: &Message) -> bool {
+        let Some(plan) = self.plan.changes else { return false };
+        // The chances make up for how often each message is sent.
+        let (chance, loss) = match message {
+            Message::Layout { ask, .. } => match &**ask {
+                LayoutRequest::Adopt(layout) => {
+                    self.layout_chosen(monitor, layout);
+                    (5, 4 * plan.loss)
+                }
+                LayoutRequest::Report => (0, 0),
+                LayoutRequest::Merge(_) => (50, plan.loss),
+                _ => (5, plan.loss / 4),
+            },
+            Message::LayoutReply {
+                result: Ok(LayoutReply::Vote(_) | LayoutReply::Rows(_)),
+                ..
+            } => (10, 0),
+            // A missed write shows only if some homes lack it.
+            Message::Write(_) | Message::Read { .. } => (0, plan.loss),
+            _ => return false,
+        };
+        if self.healed || self.plan.is_calm() || self.faults_from_us.is_none() {
+            return false;
+        }
+        if self.change_rng.per_mille(chance) {
+            monitor.coverage.note(Situation::FaultsAimed);
+            let (member, after_us) = (*self.change_rng.pick(&ends), self.change_rng.spread(10, 50_000));
+            self.queue.push(self.now_us + after_us, Event::BeginFault(Some(member)));
+        }
+        self.change_rng.per_mille(loss)
+    }
+
+    /// Ends a node that is no member any more. Nothing on its disk counts from now on.
+    pub(super) fn retire(&mut self, monitor: &mut Monitor, member: usize) {
+        monitor.coverage.note(Situation::NodesLeft);
+        self.kill(monitor, member, false, 0);
+        self.members[member].disk = RecordingDisk::default();
+    }
+
+    /// The victim dies. It may return at any step of its removal, or after all changes.
+    pub(super) fn victim_dies(&mut self, monitor: &mut Monitor) {
+        let victim = self.victim();
+        if self.members[victim].may_run() {
+            self.kill(monitor, victim, true, 0);
+            self.members[victim].is_dead = true;
+            if self.change_rng.per_mille(400) {
+                self.queue.push(
+                    self.now_us + self.change_rng.between(5_000_000, 40_000_000),
+                    Event::VictimReturns,
+                );
+            }
+        }
+    }
+
+    /// A change must end without a member that was removed. Any other one may be needed.
+    pub(super) fn revive_if_awaited(&mut self) {
+        if self
+            .layout
+            .role(self.ids[self.victim()])
+            .is_some_and(|role| role != MemberRole::Gone)
+        {
+            self.queue.push(self.now_us, Event::VictimReturns);
+        }
+    }
+
+    pub fn victim_returns(&mut self, monitor: &mut Monitor) {
+        let victim = self.victim();
+        if std::mem::take(&mut self.members[victim].is_dead) {
+            monitor.coverage.add(
+                Situation::RemovedReturned,
+                self.layout.role(self.ids[victim]).is_none().into(),
+            );
+            self.start(monitor, victim);
+        }
+    }
+
+    /// Whether all members have the same settled layout and have handed over, and all others have stopped.
+    #[must_use]
+    pub fn have_changes_ended(&self) -> bool {
+        let is_done = |of: &SimulatedMachine| {
+            matches!(&of.process, Process::Up(node) if node.layout().stamp() == self.layout.stamp()
+                && node.move_progress().0 == HandoverStage::Done && node.next_layout_us().is_none())
+        };
+        self.members.iter().filter(|of| of.may_run()).all(is_done)
+    }
+
+    /// Whether a node may drop a chunk because all its homes are others, and have had it (rule L5).
+    pub(super) fn is_handed_over(&self, member: usize, chunk: (Partition, ChunkId)) -> bool {
+        let of = &self.members[member];
+        let Process::Up(node) = &of.process else { return false };
+        if node.layout().stamp() == LayoutStamp::FOUNDING || node.layout().is_joint() {
+            return false;
+        }
+        let Some(n) = of
+            .disk
+            .chunk_header(chunk)
+            .and_then(|header| layouts::n_of(node, header.owner.bucket))
+        else {
+            // A walk of the layout before has removed it.
+            return of.disk.chunk_header(chunk).is_none() && of.disk.has_had_chunk(chunk);
+        };
+        let mut homes = self
+            .members
+            .iter()
+            .filter(|home| node.layout().is_home(home.id, chunk.0, n));
+        homes.all(|home| home.id != of.id && (home.is_disk_lost || home.has_left || home.disk.has_had_chunk(chunk)))
+    }
+
+    /// No member may hold anything of which it is no home.
+    pub fn check_former_homes(&self, monitor: &mut Monitor) {
+        for (member, of) in self.members.iter().enumerate() {
+            if let (Process::Up(node), Some(_)) = (&of.process, self.plan.changes) {
+                let found = layouts::check_nothing_left(of.id, node, &of.disk);
+                monitor.report(
+                    self.now_us,
+                    Promise::HandedOver,
+                    found.map(|what| format!("n{member} {what}")),
+                );
+            }
+        }
+    }
+}

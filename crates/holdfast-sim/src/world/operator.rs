@@ -1,0 +1,155 @@
+//! Operators who change the members while clients work. They go by the layout of the member that
+//! they ask, and often do not wait for each other or for the end of a change.
+
+use holdfast_core::effect::ClientToken;
+use holdfast_core::ids::NodeId;
+use holdfast_core::layout::{
+    Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, LayoutStamp, Member, MemberRole,
+};
+use holdfast_core::node::Input;
+
+use super::{Event, Process, World};
+use crate::checkers::Promise;
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::plan::ChangePlan;
+use crate::run::numbered_member;
+
+/// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
+const REPLACE_AFTER_MS: u64 = 16_000;
+
+/// A change that waits for its answer.
+pub(super) struct AskedChange {
+    kind: Situation,
+    /// `None`: the change may apply to a later layout.
+    preview: Option<Layout>,
+}
+
+impl World {
+    pub(super) fn operate(&mut self, monitor: &mut Monitor) {
+        let Some(plan) = self.plan.changes.filter(|_| !self.healed) else {
+            return;
+        };
+        let is_raced = self.change_rng.per_mille(200);
+        let pause_us = self
+            .change_rng
+            .between(1, if is_raced { self.plan.sync_us } else { plan.pause_us_max });
+        self.queue.push(self.now_us + pause_us, Event::Operate);
+        let entrances = self.entrances();
+        let member = *self.change_rng.pick(&entrances);
+        let Some(layout) = self.members[member].layout.clone() else {
+            return;
+        };
+        // Most kinds of change do not apply to a given layout.
+        let Some((kind, edits)) = (0..8).find_map(|_| self.draw_edits(plan, &layout)) else {
+            return;
+        };
+        let of = &self.members[member];
+        let (Process::Up(node), false) = (&of.process, of.is_paused(self.now_us)) else {
+            return;
+        };
+        let based_on = (kind != Situation::Joins).then(|| layout.stamp());
+        let change = LayoutChange {
+            based_on,
+            edits,
+            ..LayoutChange::default()
+        };
+        let preview = based_on.and_then(|_| node.preview(&change).ok());
+        self.next_token += 1;
+        let token = ClientToken(self.next_token);
+        self.asked_changes.insert(token, AskedChange { kind, preview });
+        self.feed(monitor, member, Input::ChangeLayout(token, change));
+    }
+
+    fn draw_edits(&mut self, plan: ChangePlan, layout: &Layout) -> Option<(Situation, Vec<LayoutEdit>)> {
+        use LayoutEdit::{Add, Cancel, Drain, Join, Remove, Replace, Tune, Update};
+        let dead = self
+            .members
+            .iter()
+            .find(|of| of.is_dead && layout.role(of.id).is_some())
+            .map(|of| of.id);
+        let unborn = self.members.iter().find(|of| of.first_layout.is_none()).map(|of| of.id);
+        let entrances: Vec<NodeId> = self.entrances().into_iter().map(|member| self.ids[member]).collect();
+        let (serving, mut spares) = (
+            layout.with_role(MemberRole::Serving),
+            layout.with_role(MemberRole::Spare),
+        );
+        spares.retain(|spare| entrances.contains(spare));
+        let rng = &mut self.change_rng;
+        let (old, spare) = (*rng.pick(&serving), spares.first().copied());
+        let settings = LayoutSettings {
+            move_bytes_per_s: *rng.pick(&[0, 50_000, 1 << 20]),
+            replace_after_ms: if plan.has_autopilot { REPLACE_AFTER_MS } else { 0 },
+        };
+        if plan.has_autopilot && layout.settings().replace_after_ms != REPLACE_AFTER_MS {
+            return Some((Situation::Updates, vec![Tune(settings)]));
+        }
+        if plan.has_autopilot && dead.is_some() {
+            return None;
+        }
+        let surplus = serving
+            .iter()
+            .filter(|node| Some(**node) != dead)
+            .count()
+            .saturating_sub(plan.serving_min);
+        Some(match rng.weighted(&[20, 20, 15, 10, 10, 10, 30, 3, 3]) {
+            0 => (
+                Situation::Joins,
+                vec![Join(numbered_member(unborn?.0), format!("{}:9002", unborn?))],
+            ),
+            1 => (Situation::Adds, spare.map(|_| spares.into_iter().map(Add).collect())?),
+            2 => (Situation::Replacements, vec![Replace { old, new: spare? }]),
+            3 if surplus > 0 => {
+                let second =
+                    Some(*rng.pick(&serving)).filter(|second| surplus > 1 && *second != old && rng.per_mille(400));
+                (Situation::Drains, second.into_iter().chain([old]).map(Drain).collect())
+            }
+            4 => {
+                let (zone, capacity_bytes) = (format!("zone-{}", rng.below(4)), rng.between(1, 8) << 38);
+                (
+                    Situation::Updates,
+                    vec![Update(Member {
+                        zone,
+                        capacity_bytes,
+                        ..numbered_member(old.0)
+                    })],
+                )
+            }
+            5 if layout.is_joint() => (Situation::Cancels, vec![Cancel]),
+            6 if layout.role(dead?) != Some(MemberRole::Gone) => {
+                let old = dead?;
+                let replace = spare.filter(|_| serving.contains(&old)).map(|new| Replace { old, new });
+                (Situation::Removals, [Remove(old)].into_iter().chain(replace).collect())
+            }
+            7 => (
+                Situation::Adds,
+                vec![Add(*layout.with_role(MemberRole::Leaving).first()?)],
+            ),
+            8 => (Situation::Updates, vec![Tune(settings)]),
+            _ => return None,
+        })
+    }
+
+    pub(super) fn change_answered(
+        &mut self,
+        monitor: &mut Monitor,
+        token: ClientToken,
+        result: &Result<LayoutStamp, LayoutRefusal>,
+    ) {
+        monitor
+            .trace
+            .line(self.now_us, || format!("change {} ends with {result:?}", token.0));
+        let asked = self.asked_changes.remove(&token).expect("a change is answered once");
+        match result {
+            Ok(stamp) => {
+                monitor.coverage.note(asked.kind);
+                let found = asked
+                    .preview
+                    .and_then(|preview| monitor.layouts.check_preview(*stamp, &preview));
+                monitor.report(self.now_us, Promise::OneLayoutPerEpoch, found);
+            }
+            Err(LayoutRefusal::Outdated) => monitor.coverage.note(Situation::ChangesOutrun),
+            Err(_) => {}
+        }
+    }
+}
