@@ -103,7 +103,7 @@ impl Backend {
 
     /// `None` on a gateway, which does not know the layout.
     pub(crate) fn preference_lists(&self) -> Option<PreferenceLists> {
-        Some(PreferenceLists::of(self.server.node()?.layout()))
+        Some(PreferenceLists::of(&self.server.node()?.layout()))
     }
 
     /// Whether the server could serve requests at most a second ago.

@@ -56,7 +56,7 @@ struct LayoutMember {
     )
 )]
 pub(super) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
-    let ring = PreferenceLists::of(app.backend.require_node("layout")?.layout());
+    let ring = PreferenceLists::of(&app.backend.require_node("layout")?.layout());
     let view = app.backend.server.view();
     let tag = format!("{}-{}", view.cluster, ring.epoch);
     let cached: [(HeaderName, HeaderValue); 2] = [

@@ -17,8 +17,8 @@ use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
 use holdfast_core::ids::{ActorId, BucketId, ChunkId, ClusterId, NodeId, Position, RequestId};
-use holdfast_core::layout::{Layout, Member};
-use holdfast_core::node::{Input, Node, RoundStats};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp, Member};
+use holdfast_core::node::{HandoverStage, Input, MoveStats, Node, RoundStats};
 use holdfast_core::place::{chunk_position, partition_of, shard_of, shard_position};
 use holdfast_core::registry::Registry;
 use holdfast_core::repair::RepairReport;
@@ -46,7 +46,6 @@ const TICK: Duration = Duration::from_millis(10);
 pub struct MemoryNode {
     core: Arc<SharedCore>,
     client: ClusterClient,
-    layout: Arc<Layout>,
 }
 
 struct SharedCore(Mutex<Core>);
@@ -79,7 +78,7 @@ impl MemoryNode {
             capacity_bytes: 1 << 40,
         };
         let layout = Arc::new(Layout::new(vec![member], PARTITION_BITS));
-        let core = Arc::new(SharedCore(Mutex::new(Core::start(Arc::clone(&layout)))));
+        let core = Arc::new(SharedCore(Mutex::new(Core::start(layout))));
         core.lock().feed(Input::Timer);
         let ticking = Arc::downgrade(&core);
         std::thread::spawn(move || {
@@ -96,7 +95,7 @@ impl MemoryNode {
             commit_within_ms: GcSettings::default().commit_within_ms,
         };
         let client = ClusterClient::new(core.clone(), config);
-        Self { core, client, layout }
+        Self { core, client }
     }
 
     /// Makes all writes fail. `None` ends that.
@@ -198,7 +197,7 @@ impl Core {
         }
         for effect in effects {
             match effect {
-                Effect::Answer(token, _) | Effect::Found(token, _) => {
+                Effect::Answer(token, _) | Effect::Found(token, _) | Effect::LayoutAnswer(token, _) => {
                     if let Some(client) = self.waiting.remove(&token.0) {
                         let _ = client.send(effect);
                     }
@@ -284,7 +283,7 @@ impl Server for MemoryNode {
             ..MemberStatus::at(Self::ID, String::new(), true)
         };
         ClusterView {
-            epoch: self.layout.epoch(),
+            epoch: core.node.layout().epoch(),
             unsafe_no_sync: true,
             ..ClusterView::without_disk(Self::ID, "memory".to_owned(), 1 << PARTITION_BITS, vec![member])
         }
@@ -320,9 +319,25 @@ impl Server for MemoryNode {
     }
 }
 
+#[async_trait]
 impl NodeControl for MemoryNode {
-    fn layout(&self) -> &Layout {
-        &self.layout
+    fn layout(&self) -> Arc<Layout> {
+        self.core.lock().node.layout().clone()
+    }
+
+    fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
+        self.core.lock().node.preview(change)
+    }
+
+    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+        match self.core.ask(|token| Input::ChangeLayout(token, change)).await {
+            Ok(Effect::LayoutAnswer(_, answer)) => answer,
+            _ => Err(LayoutRefusal::Undecided),
+        }
+    }
+
+    fn move_progress(&self) -> (HandoverStage, MoveStats) {
+        self.core.lock().node.move_progress()
     }
 
     fn disk(&self) -> Option<DiskGauge> {

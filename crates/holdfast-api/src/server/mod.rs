@@ -11,6 +11,7 @@ mod readiness;
 mod view;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -21,8 +22,8 @@ use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::ids::{BucketId, ChunkId, NodeId, Position};
-use holdfast_core::layout::Layout;
-use holdfast_core::node::RoundStats;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use holdfast_core::node::{HandoverStage, MoveStats, RoundStats};
 use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
@@ -58,8 +59,19 @@ pub trait Server: Send + Sync + 'static {
 }
 
 /// What only a node can tell or do.
+#[async_trait]
 pub trait NodeControl: Send + Sync {
-    fn layout(&self) -> &Layout;
+    /// The newest layout that this node has adopted.
+    fn layout(&self) -> Arc<Layout>;
+
+    /// The layout that a change would give now. Nothing changes.
+    fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal>;
+
+    /// Has the members choose the next layout. The data move afterwards.
+    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal>;
+
+    /// How far this node's data have followed the layout.
+    fn move_progress(&self) -> (HandoverStage, MoveStats);
     fn chord_table(&self) -> ChordTable;
     /// `None` if the node keeps its data in memory.
     fn disk(&self) -> Option<DiskGauge>;

@@ -1,6 +1,7 @@
 //! What a node tells its front ends about itself and the other members.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,9 +11,9 @@ use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::gossip::MemberView as Seen;
 use holdfast_core::ids::{BucketId, ChunkId, NodeId, Position};
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::member::state::MemberState;
-use holdfast_core::node::{Owed, RoundStats};
+use holdfast_core::node::{HandoverStage, MoveStats, Owed, RoundStats};
 use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
@@ -44,11 +45,11 @@ impl Server for NodeServer {
 
     fn view(&self) -> ClusterView {
         let node = &self.running;
-        let cluster = node.cluster();
+        let layout = node.layout();
         let owed: BTreeMap<NodeId, Owed> = node.hints().into_iter().map(|owed| (owed.home, owed)).collect();
         let seen: BTreeMap<NodeId, Seen> = node.members().into_iter().map(|seen| (seen.node, seen)).collect();
         let all_addresses = node.addresses();
-        let members = cluster.layout.members().iter().map(|member| {
+        let members = layout.members().iter().map(|member| {
             let seen = seen.get(&member.id);
             let addresses = all_addresses.iter().find(|addresses| addresses.node == member.id);
             let address = |pick: fn(&holdfast_node::runtime::MemberAddresses) -> &String| {
@@ -75,8 +76,8 @@ impl Server for NodeServer {
         ClusterView {
             node: node.node(),
             cluster: node.identity().cluster.to_string(),
-            epoch: cluster.layout.epoch(),
-            partitions: cluster.layout.partition_count() as u32,
+            epoch: layout.epoch(),
+            partitions: layout.partition_count() as u32,
             members: members.collect(),
             registered_with: self
                 .registered_with
@@ -95,9 +96,9 @@ impl Server for NodeServer {
     /// Without a majority of the members a node still takes writes, but other nodes can do more.
     fn ready(&self) -> Result<(), NotReady> {
         let node = &self.running;
-        let members = node.cluster().layout.members();
-        let reached = members.iter().filter(|member| node.is_up(member.id)).count();
-        let members = members.len();
+        let layout = node.layout();
+        let reached = layout.voters().filter(|voter| node.is_up(*voter)).count();
+        let members = layout.voters().count();
         if reached < members / 2 + 1 {
             return Err(NotReady::Minority { reached, members });
         }
@@ -120,9 +121,22 @@ impl Server for NodeServer {
     }
 }
 
+#[async_trait]
 impl NodeControl for NodeServer {
-    fn layout(&self) -> &Layout {
-        &self.running.cluster().layout
+    fn layout(&self) -> Arc<Layout> {
+        self.running.layout()
+    }
+
+    fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
+        self.running.preview(change)
+    }
+
+    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+        self.running.change_layout(change).await
+    }
+
+    fn move_progress(&self) -> (HandoverStage, MoveStats) {
+        self.running.move_progress()
     }
 
     fn disk(&self) -> Option<DiskGauge> {
@@ -167,7 +181,8 @@ impl NodeControl for NodeServer {
 
     fn send_datagram(&self, to: Option<NodeId>, message: &[u8]) {
         let node = &self.running;
-        let members = node.cluster().layout.members().iter().map(|member| member.id);
+        let layout = node.layout();
+        let members = layout.members().iter().map(|member| member.id);
         for member in members.filter(|member| *member != node.node() && to.is_none_or(|to| to == *member)) {
             if !node.send_datagram(member, message) {
                 tracing::debug!(

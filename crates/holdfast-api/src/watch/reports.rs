@@ -80,7 +80,7 @@ impl WatchState {
             .collect();
         ClusterHealth {
             view,
-            layout: node.layout(),
+            layout: &node.layout(),
             buckets: &buckets,
             reports: &reports,
             repair: &node.repair_report(),

@@ -24,7 +24,7 @@ impl RunningNode {
     /// The homes of a chunk in a bucket of `n` replicas, best first.
     #[must_use]
     pub fn chunk_homes(&self, n: u8, chunk: ChunkId) -> Vec<NodeId> {
-        let layout = &self.inner.cluster.layout;
+        let layout = self.layout();
         let partition = partition_of(chunk_position(chunk), layout.partition_bits());
         layout.homes(partition, n).collect()
     }
@@ -44,7 +44,7 @@ impl Inner {
     /// An id for a new part of this many chunks, such that this node is a home of all of them. If
     /// no such id is found, this node is a home of the first ones.
     pub(super) fn part_held_here(&self, n: u8, chunks: u32) -> PartId {
-        part_held_by(&self.cluster.layout, self.identity.node, n, chunks, random_u128)
+        part_held_by(&self.layout(), self.identity.node, n, chunks, random_u128)
     }
 }
 

@@ -1,11 +1,12 @@
 //! Feeds inputs to the core and carries out the effects that it returns.
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use holdfast_core::effect::Effect;
+use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::ids::NodeId;
 use holdfast_core::message::Message;
 use holdfast_core::node::Input;
@@ -13,7 +14,7 @@ use holdfast_core::storage::{ChunkToken, ChunkWriteError, ReadError, WriteSeq};
 use holdfast_core::time::Now;
 use holdfast_core::wire::message::{decode, encode};
 use holdfast_store::{Completions, StoreFailure};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::address_book::is_moves_message;
 use super::{Core, Inner, StopReason};
@@ -26,6 +27,14 @@ const COMPARE_AFTER_DROPS: Duration = Duration::from_secs(10);
 pub(super) fn wall_ms() -> u64 {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     wall.as_millis() as u64
+}
+
+/// Gives an answer to its client, if that is still waiting.
+fn hand_over<T>(clients: &Mutex<HashMap<u64, oneshot::Sender<T>>>, token: ClientToken, answer: T) {
+    let client = clients.lock().unwrap_or_else(PoisonError::into_inner).remove(&token.0);
+    if let Some(client) = client {
+        let _ = client.send(answer);
+    }
 }
 
 impl Inner {
@@ -64,11 +73,14 @@ impl Inner {
             }
             // Done under the lock, so that an older registry or wake-up time never replaces a newer
             // one.
-            if effects
-                .iter()
-                .any(|effect| matches!(effect, Effect::RegistryChanged(_)))
-            {
-                *self.registry.write().unwrap_or_else(PoisonError::into_inner) = node.registry();
+            for effect in &effects {
+                match effect {
+                    Effect::RegistryChanged(_) => {
+                        *self.registry.write().unwrap_or_else(PoisonError::into_inner) = node.registry()
+                    }
+                    Effect::LayoutChanged(layout) => drop(self.layout.send_replace(layout.clone())),
+                    _ => {}
+                }
             }
             self.timer.set(node.next_timer_us(), node.next_operation_us().is_some());
             node.entries_unreadable()
@@ -107,26 +119,10 @@ impl Inner {
             Effect::Event(event) => self.note_event(event),
             Effect::PutDataAside => (self.on_stop)(StopReason::OldCopy),
             Effect::StartAgain => (self.on_stop)(StopReason::ClockWasAhead),
-            Effect::Answer(token, answer) => {
-                let waiting = self
-                    .waiting
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .remove(&token.0);
-                if let Some(client) = waiting {
-                    let _ = client.send(answer);
-                }
-            }
-            Effect::Found(token, found) => {
-                let lookups = self
-                    .lookups
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .remove(&token.0);
-                if let Some(client) = lookups {
-                    let _ = client.send(found);
-                }
-            }
+            Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),
+            Effect::Found(token, found) => hand_over(&self.lookups, token, found),
+            Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
+            Effect::LayoutChanged(_) => {}
             // `feed` has published the new registry.
             Effect::RegistryChanged(_) => self.registry_changes.send_replace(()),
         }
@@ -143,6 +139,7 @@ impl Inner {
         self.stopping.store(true, Ordering::Release);
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.lookups.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Logs registry rows that have newly turned out to be unreadable. The core has no log, so it

@@ -26,9 +26,9 @@ impl Inner {
 
     fn log_event(&self, event: &ClusterEvent) {
         let name = |node: NodeId| {
-            let members = self.cluster.layout.members();
-            let member = members.iter().find(|member| member.id == node);
-            member.map_or_else(|| node.to_string(), |member| member.name.clone())
+            self.layout()
+                .member(node)
+                .map_or_else(|| node.to_string(), |member| member.name.clone())
         };
         match event {
             ClusterEvent::MemberSuspect(node) => {

@@ -15,6 +15,7 @@ mod datagram;
 mod direct_transfers;
 mod driver;
 mod events;
+mod layouts;
 mod local_chunks;
 mod member_search;
 mod membership;
@@ -41,6 +42,7 @@ use holdfast_core::config::{LIVES_KEPT, NodeConfig};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
 use holdfast_core::ids::{ActorId, NodeId};
+use holdfast_core::layout::Layout;
 use holdfast_core::node::{Load, Node};
 use holdfast_core::registry::Registry;
 use holdfast_core::request::Answer;
@@ -83,7 +85,10 @@ struct Inner {
     waiting: Mutex<HashMap<u64, oneshot::Sender<Answer>>>,
     /// Clients that wait for the result of a Chord lookup.
     lookups: Mutex<HashMap<u64, oneshot::Sender<LookupResult>>>,
+    /// Operators that wait for a change of the layout.
+    changes: Mutex<HashMap<u64, layouts::ChangeWaiter>>,
     next_token: AtomicU64,
+    layout: watch::Sender<Arc<Layout>>,
     registry: RwLock<Arc<Registry>>,
     registry_changes: watch::Sender<()>,
     /// Unreadable registry rows that the log has reported.
@@ -152,6 +157,7 @@ impl RunningNode {
         record_store_history(&config.data, StoreHistory::Present).map_err(StartError::Identity)?;
         let (actor, boot, entries_unreadable) = (node.actor(), node.boot(), node.entries_unreadable());
         let inner = Arc::new(Inner {
+            layout: watch::Sender::new(node.layout().clone()),
             registry: RwLock::new(node.registry()),
             registry_changes: watch::Sender::new(()),
             entries_unreadable: AtomicU64::new(0),
@@ -162,6 +168,7 @@ impl RunningNode {
             disk_reported_us: AtomicU64::new(0),
             waiting: Mutex::new(HashMap::new()),
             lookups: Mutex::new(HashMap::new()),
+            changes: Mutex::new(HashMap::new()),
             next_token: AtomicU64::new(1),
             cluster,
             address_book,
@@ -220,7 +227,7 @@ impl RunningNode {
         self.inner.identity.node
     }
 
-    /// Layout, addresses and root key as of the founding.
+    /// Layout, addresses and root key as of the day on which this node became a member.
     #[must_use]
     pub fn cluster(&self) -> &ClusterSpec {
         &self.inner.cluster

@@ -89,9 +89,9 @@ impl RequestHandler for Inner {
     }
 
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
-        let layout = &self.cluster.layout;
+        let layout = self.layout();
         Ok(ClusterSize {
-            members: layout.members().len(),
+            members: layout.serving().count(),
             partitions: layout.partition_count(),
         })
     }
@@ -124,7 +124,7 @@ impl RunningNode {
     /// Where a key is stored.
     #[must_use]
     pub fn locate(&self, settings: &BucketSettings, key: &str) -> Location {
-        let layout = &self.inner.cluster.layout;
+        let layout = self.layout();
         let object = ObjectKey {
             bucket: settings.id,
             key: key.to_owned(),

@@ -231,7 +231,7 @@ async fn serve(
     let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
     warnings::set_metrics(config);
     info!(
-        node = %node.node(), cluster = %node.identity().cluster, members = node.cluster().layout.members().len(),
+        node = %node.node(), cluster = %node.identity().cluster, members = node.layout().members().len(),
         s3 = config.s3_advertise, rest = config.rest_advertise, node_address = config.node_advertise,
         "ready to serve"
     );
