@@ -14,6 +14,9 @@ use std::process::Command;
 /// Seeds of each kind of run. The simulator demands of so many that they meet every situation.
 const SMOKE_SEEDS: u64 = 1_000;
 
+/// Runs in which the members change take longer, so they get one seed in so many.
+const MEMBERS_DIVISOR: u64 = 8;
+
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
 }
@@ -22,12 +25,20 @@ pub fn smoke() -> Outcome {
     seeds(SMOKE_SEEDS, 0)
 }
 
-/// Runs so many seeds, from one on: with plain clients, and with clients that race.
+/// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
+/// in which the members change.
 pub fn seeds(count: u64, from: u64) -> Outcome {
-    let (count_text, from) = (count.to_string(), from.to_string());
-    for kind in [None, Some("--rounds")] {
+    let fewer = count / MEMBERS_DIVISOR;
+    for (kind, count) in [
+        ("", count),
+        ("--rounds", count),
+        ("--members", fewer),
+        ("--members --rounds", fewer),
+    ] {
         let mut simulator = simulator()?;
-        simulator.args(kind).args(["--seeds", &count_text, "--from", &from]);
+        simulator
+            .args(kind.split_whitespace())
+            .args(["--seeds", &count.to_string(), "--from", &from.to_string()]);
         judge(
             &process::run_for_last_line(&mut process::in_spare_time(&simulator))?,
             count,

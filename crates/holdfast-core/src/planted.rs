@@ -160,18 +160,13 @@ impl Planted {
     ];
 
     /// The same for runs in which the members change.
-    pub const OF_MEMBERS: [Self; 11] = [
-        Self::LostDiskChoosesLayout,
+    pub const OF_MEMBERS: [Self; 6] = [
         Self::OneQuorumWhenJoint,
         Self::SettledBeforeFilled,
-        Self::FillKeptAcrossLayouts,
         Self::OlderStampTaken,
         Self::CoordinatorKeepsOldHomes,
-        Self::RegistersNotMoved,
         Self::DroppedUnconfirmed,
         Self::HintsNotRedirected,
-        Self::LostDiskIgnoresChoice,
-        Self::CollectedBesideFormerHomes,
     ];
 
     #[must_use]

@@ -402,6 +402,71 @@ mod tests {
         assert_eq!(tally.verdict(), QuorumState::Met);
     }
 
+    /// The old homes are 0 to 2. Home 3 replaces 2, and node 4 is in neither set.
+    fn joint(homes: &str) -> Tally {
+        let mut joint = Tally::joint(
+            (0..5).map(NodeId),
+            [(&[0, 1, 2].map(NodeId), 2), (&[0, 1, 3].map(NodeId), 2)],
+        );
+        for seat in tally(homes, 1).seats {
+            joint.set(seat.home, seat.vote);
+        }
+        joint
+    }
+
+    #[test]
+    fn a_joint_count_needs_both_sets() {
+        use QuorumState::{Met, Pending, Unreachable};
+        for (homes, yes, verdict) in [
+            ("yyddd", 2, Met),
+            ("ydyyd", 2, Met),
+            ("yayay", 1, Pending),
+            ("yaayy", 1, Pending),
+            ("aayyy", 1, Pending),
+            ("ydydy", 1, Unreachable),
+            ("ydnyy", 1, Unreachable),
+        ] {
+            assert_eq!((joint(homes).yes(), joint(homes).verdict()), (yes, verdict), "{homes}");
+        }
+        assert_eq!(joint("yyyad").needing(9).verdict(), Pending);
+        assert_eq!(joint("yyyyd").needing(9).verdict(), Met);
+        assert!(!joint("dddyy").has_home_with(Vote::Yes));
+        assert_eq!(
+            [1, 2, 3, 4].map(|home| joint("ysass").wants(NodeId(home), 0)),
+            [true, false, true, false]
+        );
+    }
+
+    #[test]
+    fn sets_of_different_sizes_need_different_numbers() {
+        let homes = [0, 1, 2].map(NodeId);
+        for (yes, verdict) in [
+            ([0, 1], QuorumState::Met),
+            ([1, 2], QuorumState::Pending),
+            ([0, 0], QuorumState::Pending),
+        ] {
+            let mut tally = Tally::joint(homes, [(&homes[..1], 2), (&homes, 2)]);
+            for home in yes {
+                tally.set(NodeId(home), Vote::Yes);
+            }
+            assert_eq!(tally.verdict(), verdict, "{yes:?}");
+        }
+    }
+
+    #[test]
+    fn a_stand_in_counts_in_the_sets_of_its_home() {
+        let with_stand_in = |homes, home| {
+            let mut tally = joint(homes);
+            tally.seat(NodeId(home), NodeId(7));
+            tally.set(NodeId(7), Vote::Yes);
+            assert!(!tally.is_met_by_homes());
+            (tally.verdict(), tally.verdict_homes_first())
+        };
+        assert_eq!(with_stand_in("ydddd", 2).0, QuorumState::Unreachable);
+        assert_eq!(with_stand_in("ydddd", 1), (QuorumState::Met, QuorumState::Met));
+        assert_eq!(with_stand_in("ydadd", 1), (QuorumState::Met, QuorumState::Pending));
+    }
+
     #[test]
     fn an_answer_is_final() {
         let mut tally = tally("y", 1);

@@ -259,7 +259,7 @@ mod tests {
 
     use crate::codec::DecodeError;
     use crate::ids::NodeId;
-    use crate::layout::{Layout, LayoutDecodeError, MEMBERS_MAX, Member};
+    use crate::layout::{Layout, LayoutDecodeError, LayoutStamp, MEMBERS_MAX, Member};
 
     fn members(count: u64) -> Vec<Member> {
         let member = |id: u64| Member {
@@ -283,8 +283,10 @@ mod tests {
             assert_eq!(Layout::decode(&layout.encode()), Ok(layout));
         }
         let late = Layout {
-            era: 7,
-            epoch: u64::MAX - 1,
+            stamp: LayoutStamp {
+                era: 7,
+                epoch: u64::MAX - 1,
+            },
             ..Layout::new(members(3), 2)
         };
         assert_eq!(Layout::decode(&late.encode()), Ok(late));
@@ -364,6 +366,21 @@ mod tests {
             assert_eq!(
                 Layout::decode(&layout.encode()),
                 Err(LayoutDecodeError::Malformed(not_canonical))
+            );
+        }
+    }
+
+    #[test]
+    fn a_stored_list_must_name_each_member_once() {
+        let mut layout = Layout::new(members(3), 1).without(&[]);
+        for list in [[1, 2, 2], [1, 2, 9]] {
+            layout.lists[1] = list.map(NodeId).into();
+            assert_eq!(
+                Layout::decode(&layout.encode()),
+                Err(DecodeError::NotCanonical {
+                    what: "preference list"
+                }
+                .into())
             );
         }
     }

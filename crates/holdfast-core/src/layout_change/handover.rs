@@ -103,6 +103,8 @@ pub(super) struct HandoverOp {
     /// What the walk before has left. The first walk sends no chunks and only counts their bytes.
     left_before: Option<u64>,
     stalled_walks: u32,
+    /// Walks in a row that have sent nothing.
+    idle_walks: u32,
     offers: Vec<Offer>,
     tasks: VecDeque<PageTask>,
     chunk: Option<PushChunk>,
@@ -177,15 +179,13 @@ impl HandoverOp {
             0
         };
         // Walks that only wait for other members take a fifth of the time at most.
-        let waiting_us = if walk.has_sent || left_before.is_none() {
-            0
+        let (waiting_us, idle_walks) = if walk.has_sent || left_before.is_none() {
+            (0, 0)
         } else {
-            4 * (now_us - walk.begun_us)
+            (4 * (now_us - walk.begun_us), self.idle_walks + 1)
         };
-        self.begin_walk(
-            step,
-            now_us + waiting_us.max(500_000 << self.stalled_walks.min(STALLED_WALKS_MAX)),
-        )
+        self.idle_walks = idle_walks.min(STALLED_WALKS_MAX);
+        self.begin_walk(step, now_us + waiting_us.max(500_000 << self.idle_walks))
     }
 
     fn next_page(&mut self, step: &mut LayoutStep<'_>) -> Progress {

@@ -75,7 +75,7 @@ impl LayoutWork {
     /// When the next look is due. The autopilot needs no timer, because gossip wakes the node.
     pub(crate) fn next_us(&self, layout: &Layout, state: &LayoutState, is_filling: bool) -> Option<u64> {
         let is_busy = layout.is_changing() || state.handover != HandoverStage::Done || state.vote.accepted.is_some();
-        (is_busy || is_filling).then_some(self.look_us)
+        (is_busy || is_filling || self.steering > 0).then_some(self.look_us)
     }
 }
 

@@ -98,14 +98,18 @@ impl Turn<'_> {
         None
     }
 
-    /// An idle member sends no message with a stamp, but gossip tells its epoch.
+    /// An idle member sends no message with a stamp, but gossip tells its epoch. A removed node sends
+    /// nothing but gossip once it takes all members for dead.
     pub(super) fn send_layout_if_behind(&mut self, member: NodeId) {
-        if self
-            .step
-            .membership
-            .gossip
-            .facts_of(member)
-            .is_some_and(|facts| facts.epoch < self.step.layout().epoch())
+        let layout = self.step.layout();
+        let is_removed = layout.role(member).is_none() && layout.stamp() != LayoutStamp::FOUNDING;
+        if is_removed
+            || self
+                .step
+                .membership
+                .gossip
+                .facts_of(member)
+                .is_some_and(|facts| facts.epoch < layout.epoch())
         {
             self.send_layout(member);
         }

@@ -132,10 +132,12 @@ const fn number_of(message: &Message) -> usize {
         Message::FindReply { .. } => 27,
         Message::Round { .. } => 28,
         Message::RoundReply { .. } => 29,
+        Message::Layout { .. } => 30,
+        Message::LayoutReply { .. } => 31,
     }
 }
 
-const VARIANTS: usize = 30;
+const VARIANTS: usize = 32;
 
 #[test]
 fn every_message_has_a_golden_file() {

@@ -152,7 +152,7 @@ proptest! {
 
     #[test]
     fn arbitrary_messages_never_panic(
-        tag in 0_u8..30,
+        tag in 0_u8..34,
         rest in vec(0_u8..4, 0..400),
         noise in vec(any::<u8>(), 0..100),
         payload in vec(any::<u8>(), 0..4),

@@ -11,7 +11,7 @@ use holdfast_core::wire::rows::{
     encode_entry_with, encode_manifest, encode_part, encode_upload,
 };
 
-use crate::{round_samples, samples};
+use crate::{layout_samples, round_samples, samples};
 
 /// Reads bytes, and writes the value again.
 pub type Rewrite = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
@@ -80,6 +80,13 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
         versioned("register", &round_samples::register()),
         versioned("proposal", &round_samples::proposal()),
         versioned("receipt", &round_samples::receipt_row()),
+        versioned("layout-settled", &layout_samples::settled()),
+        versioned("layout-joint", &layout_samples::joint()),
+        versioned(
+            "layout-vote",
+            &(layout_samples::settled().stamp(), layout_samples::vote()),
+        ),
+        versioned("layout-handed-over", &layout_samples::joint().stamp()),
     ]
 }
 

@@ -348,7 +348,11 @@ pub fn messages() -> Vec<(String, Envelope)> {
     for (name, message) in range_messages() {
         add(name, message);
     }
-    for (name, message) in gc_messages().into_iter().chain(crate::round_samples::messages()) {
+    for (name, message) in gc_messages()
+        .into_iter()
+        .chain(crate::round_samples::messages())
+        .chain(crate::layout_samples::messages())
+    {
         add(name, message);
     }
     for (name, what) in requests() {

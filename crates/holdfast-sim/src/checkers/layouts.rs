@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_core::ids::{BucketId, NodeId};
+use holdfast_core::ids::{BucketId, NodeId, SYSTEM_BUCKET};
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Node;
 use holdfast_core::place::Place;
@@ -13,6 +13,7 @@ use holdfast_core::request::{Answer, ReadFault, WriteError, WriteFault};
 use holdfast_core::storage::{Space, Storage};
 
 use crate::trace_text;
+use crate::truth::Truth;
 use crate::world::RecordingDisk;
 
 /// The layouts that any node has taken for chosen.
@@ -62,6 +63,44 @@ pub fn check_zones(layout: &Layout) -> Option<String> {
             .collect();
         (zones.len() < homes.len().min(all.len()))
             .then(|| format!("epoch {} has {partition:?} in {zones:?} of {all:?}", layout.epoch()))
+    })
+}
+
+/// Every read quorum of a settled layout includes a home that has had each acknowledged write. Reads
+/// seldom show a gap, because comparisons close it soon.
+#[must_use]
+pub fn check_filled(truth: &Truth, nodes: &[NodeId]) -> Option<String> {
+    truth.all_keys().find_map(|(key, of)| {
+        let r = if of.settings.id == SYSTEM_BUCKET {
+            of.homes.len() / 2 + 1
+        } else {
+            of.homes.len().min(of.settings.r.into())
+        };
+        let missed = of.acked.iter().map(|write| truth.write(*write)).find(|write| {
+            let is_due = write.acked.as_ref().is_some_and(|acked| acked.by_homes)
+                && write
+                    .dots
+                    .iter()
+                    .all(|dot| of.dots[dot.0].dead_us.is_none() && !of.forgotten.contains(dot.0));
+            let homes = nodes
+                .iter()
+                .zip(&truth.copies)
+                .filter(|(node, _)| of.homes.contains(node));
+            is_due
+                && homes
+                    .filter(|(_, copies)| {
+                        !write
+                            .dots
+                            .iter()
+                            .any(|dot| copies.once_covered(key, of.dots[dot.0].dot))
+                    })
+                    .count()
+                    >= r
+        })?;
+        Some(format!(
+            "the layout is settled, but {r} homes of {:?} never had {}",
+            of.place.key, missed.request
+        ))
     })
 }
 

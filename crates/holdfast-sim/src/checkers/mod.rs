@@ -87,6 +87,8 @@ pub enum Promise {
     EpochsNeverFall,
     /// Every layout spreads the homes over as many zones as it can (rule L1).
     ZonesKept,
+    /// A layout is settled only when its read quorums find every acknowledged write (rule L3).
+    FilledFirst,
     /// A former home drops a row only when all homes have it, and keeps nothing in the end (rule L5).
     HandedOver,
     /// No request fails if changes of the members are the only disturbance.

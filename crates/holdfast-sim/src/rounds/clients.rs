@@ -185,7 +185,7 @@ impl RacingClients {
             format!("c{client} asks n{member} {}", trace_text::request(&request))
         });
         // An impatient client repeats its call while the first attempt is still running.
-        let patience_us = if self.rng.per_mille(150) {
+        let patience_us = if self.rng.per_mille(150) && !world.is_calm() {
             self.rng.spread(1_000, 2_000_000)
         } else {
             6_000_000

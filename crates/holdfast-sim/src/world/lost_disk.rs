@@ -57,7 +57,10 @@ impl World {
         of.disk = RecordingDisk::default();
         of.disk.store = store;
         of.is_disk_lost = true;
-        of.layout = None;
+        // The runtime keeps the newest layout apart from the store, but may lose that, too.
+        if let Some(newest) = of.layout.take().filter(|_| self.change_rng.per_mille(500)) {
+            of.first_layout = Some(newest);
+        }
         of.is_old_copy = copies.is_some();
         monitor.trace.line(self.now_us, || {
             format!("n{member} has another disk (old copy: {})", copies.is_some())

@@ -67,6 +67,13 @@ impl World {
         }
         monitor.report(self.now_us, Promise::ZonesKept, layouts::check_zones(layout));
         monitor.truth.follow(layout);
+        if !layout.is_joint() {
+            monitor.report(
+                self.now_us,
+                Promise::FilledFirst,
+                layouts::check_filled(&monitor.truth, &self.ids),
+            );
+        }
         let before = std::mem::replace(&mut self.layout, layout.clone());
         for (member, of) in self.members.iter_mut().enumerate() {
             if of.first_layout.is_none() && layout.role(of.id).is_some() {

@@ -7,8 +7,8 @@ use holdfast_sim::run::{FAULTS_MIN, OPERATIONS_MIN, SIMULATED_US_MIN};
 use crate::must_hold;
 
 const SEEDS: u64 = 48;
-/// Seeds that meet a rare situation: the limit on siblings.
-const RARE: [u64; 1] = [59];
+/// Seeds that meet a rare situation: a double effect, and the limit on siblings.
+const RARE: [u64; 2] = [85, 149];
 
 #[test]
 fn some_seeds_hold_and_reach_everything_that_is_common() {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::node::Input;
 use holdfast_core::place::Place;
 use holdfast_core::request::{Answer, Request, WriteChunk};
 use holdfast_core::storage::Space;
@@ -25,6 +26,9 @@ fn with_hints() -> (SmallCluster, usize) {
         .next()
         .expect("has homes");
     let away = home.0 as usize - 1;
+    // The autopilot would otherwise remove it after an hour.
+    cluster.feed(away, Input::Maintain(home, true));
+    cluster.pass_ms(10_000);
     cut_off(&mut cluster, away);
     let through = (away + 1) % 5;
     for number in 0..KEYS {

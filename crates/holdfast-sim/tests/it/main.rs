@@ -13,6 +13,8 @@ mod forwarding;
 mod garbage_collection;
 mod hint_holders;
 mod lost_disk;
+mod member_races;
+mod members;
 mod overload;
 mod planted;
 mod regressions;

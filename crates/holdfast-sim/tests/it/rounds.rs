@@ -344,12 +344,12 @@ fn an_unfinished_proposal_does_not_bring_back_what_was_deleted() {
     holds_only_without(Planted::TombstoneBesideRegister, |cluster, [a, b, c]| {
         cluster.ask_as(1, a, put("deleted"));
         propose(cluster, [a, b, c], 2, create("refused"));
-        cluster.loses_rounds = true;
+        cluster.loses = |_, _, message| matches!(message, Message::Round { .. });
         cluster.drop_held(a, b);
         cluster.drop_held(a, c);
         assert!(wins(&cluster.ask_as(3, b, delete())));
         cluster.pass_ms(100 * MINUTE_MS);
-        cluster.loses_rounds = false;
+        cluster.loses = |_, _, _| false;
         cluster.pass_ms(MINUTE_MS);
         !read(cluster, b).contains(&"deleted".to_owned())
     });

@@ -11,7 +11,7 @@ use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
 use holdfast_core::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, RequestId};
-use holdfast_core::layout::{Layout, Member};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::message::{Envelope, Message};
 use holdfast_core::node::{Input, Node};
 use holdfast_core::planted::Planted;
@@ -97,8 +97,13 @@ pub(crate) struct SmallCluster {
     fault: Option<Planted>,
     /// The node whose disk syncs nothing.
     stalled: Option<usize>,
-    /// All messages of rounds are lost.
-    pub(crate) loses_rounds: bool,
+    /// Whether a message from one node to another is lost.
+    pub(crate) loses: fn(usize, usize, &Message) -> bool,
+    /// Bytes of all messages that were delivered. `None`: they are not counted.
+    pub(crate) sent_bytes: Option<usize>,
+    /// The layout in which each spare joined.
+    joined_in: BTreeMap<u64, Arc<Layout>>,
+    layout_answer: Option<Result<LayoutStamp, LayoutRefusal>>,
 }
 
 impl SmallCluster {
@@ -108,13 +113,7 @@ impl SmallCluster {
 
     /// A cluster with a planted fault.
     pub(crate) fn with_fault(count: u64, fault: Option<Planted>) -> Self {
-        let members = (1..=count).map(|id| Member {
-            id: NodeId(id),
-            name: format!("n{id}"),
-            zone: String::new(),
-            host: format!("h{id}"),
-            capacity_bytes: 1,
-        });
+        let members = (1..=count).map(member);
         let layout = Arc::new(Layout::new(members.collect(), PARTITION_BITS));
         let mut cluster = Self {
             nodes: Vec::new(),
@@ -134,7 +133,10 @@ impl SmallCluster {
             again: BTreeSet::new(),
             starts: 0,
             stalled: None,
-            loses_rounds: false,
+            loses: |_, _, _| false,
+            sent_bytes: None,
+            joined_in: BTreeMap::new(),
+            layout_answer: None,
             fault,
         };
         for id in 1..=count {
@@ -164,6 +166,59 @@ impl SmallCluster {
             self.cut.insert((from, to));
             self.feed(from, Input::PeerDown(node_at(to)));
         }
+    }
+
+    /// Cuts all links of a node, and tells everybody.
+    pub(crate) fn isolate(&mut self, at: usize) {
+        (0..self.nodes.len())
+            .filter(|other| *other != at)
+            .for_each(|other| self.part(at, other));
+    }
+
+    /// A node says goodbye, and is not heard of again.
+    pub(crate) fn stop(&mut self, at: usize) {
+        let ((node, store), mut goodbyes) = (&mut self.nodes[at], Vec::new());
+        node.stop(self.now, store, &mut goodbyes);
+        self.isolate(at);
+        for goodbye in goodbyes {
+            if let Effect::Datagram(to, bytes) = goodbye {
+                self.feed(to.0 as usize - 1, Input::Datagram(node_at(at), bytes));
+            }
+        }
+    }
+
+    /// Asks a node for a change of the layout, and returns the answer.
+    pub(crate) fn change(&mut self, at: usize, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+        self.feed(at, Input::ChangeLayout(ClientToken(1), change));
+        for _ in 0..10_000 {
+            if let Some(answer) = self.layout_answer.take() {
+                return answer;
+            }
+            self.pass_to_next_timer();
+        }
+        panic!("never answered");
+    }
+
+    /// The next node joins through the first one.
+    pub(crate) fn add_spare(&mut self) {
+        let (at, mut store) = (self.nodes.len(), MemoryStore::new());
+        let id = node_at(at).0;
+        self.change(
+            0,
+            LayoutChange {
+                edits: vec![LayoutEdit::Join(member(id), String::new())],
+                ..LayoutChange::default()
+            },
+        )
+        .expect("joins");
+        let layout = self.nodes[0].0.layout().clone();
+        self.joined_in.insert(id, layout.clone());
+        self.ahead_ms.push(0);
+        let (node, _) = Node::start(self.config(id, false), &mut store).expect("starts");
+        self.nodes.push((node, store));
+        (0..at)
+            .filter(|other| layout.role(node_at(*other)).is_some())
+            .for_each(|other| self.join(at, other));
     }
 
     /// Connects two nodes.
@@ -297,9 +352,7 @@ impl SmallCluster {
     }
 
     fn start_alone(&mut self, at: usize, is_disk_lost: bool) {
-        (0..self.nodes.len())
-            .filter(|other| *other != at)
-            .for_each(|other| self.part(at, other));
+        self.isolate(at);
         let config = self.config(at as u64 + 1, is_disk_lost);
         let (_, store) = &mut self.nodes[at];
         store.sync();
@@ -314,7 +367,7 @@ impl SmallCluster {
         NodeConfig {
             cluster: ClusterId(9),
             node: NodeId(id),
-            layout: Arc::clone(&self.layout),
+            layout: Arc::clone(self.joined_in.get(&id).unwrap_or(&self.layout)),
             fresh_actor: ActorId(1_000 * self.starts + id),
             started_ms: self.now_at(id as usize - 1).wall_ms,
             is_disk_lost,
@@ -333,7 +386,7 @@ impl SmallCluster {
     }
 
     /// Gives a node an input, and delivers messages until there are none left.
-    fn feed(&mut self, at: usize, input: Input) {
+    pub(crate) fn feed(&mut self, at: usize, input: Input) {
         let mut inputs = vec![(at, input)];
         let mut steps = 0;
         while let Some((at, input)) = inputs.pop() {
@@ -348,13 +401,7 @@ impl SmallCluster {
             }
             for effect in effects {
                 let (to, carried) = match effect {
-                    Effect::Send(
-                        _,
-                        Envelope {
-                            message: Message::Round { .. },
-                            ..
-                        },
-                    ) if self.loses_rounds => continue,
+                    Effect::Send(to, envelope) if (self.loses)(at, to.0 as usize - 1, &envelope.message) => continue,
                     Effect::Send(to, envelope) => {
                         if let Some(held) = self.held.get_mut(&(at, to.0 as usize - 1)) {
                             held.push((node_at(at), envelope));
@@ -363,12 +410,28 @@ impl SmallCluster {
                         if matches!(envelope.message, Message::Compare { .. } | Message::CompareReply { .. }) {
                             self.compared_bytes += encode(&envelope).0.len();
                         }
+                        if let Some(sent_bytes) = &mut self.sent_bytes
+                            && !self.cut.contains(&(at, to.0 as usize - 1))
+                        {
+                            let (head, payload) = encode(&envelope);
+                            *sent_bytes += head.len() + payload.len();
+                        }
                         self.chunk_questions += usize::from(matches!(envelope.message, Message::ReadChunk { .. }));
                         (to, Input::Peer(node_at(at), envelope))
                     }
                     Effect::Datagram(to, bytes) => (to, Input::Datagram(node_at(at), bytes)),
                     Effect::Answer(_, answer) => {
                         self.answers.push(answer);
+                        continue;
+                    }
+                    Effect::LayoutAnswer(_, answer) => {
+                        self.layout_answer = Some(answer);
+                        continue;
+                    }
+                    Effect::LayoutChanged(layout) => {
+                        if layout.role(node_at(at)).is_none() {
+                            self.freeze(at);
+                        }
                         continue;
                     }
                     Effect::PutDataAside => {
@@ -383,13 +446,10 @@ impl SmallCluster {
                         self.events.push(event);
                         continue;
                     }
-                    Effect::RegistryChanged(_)
-                    | Effect::Found(..)
-                    | Effect::LayoutChanged(_)
-                    | Effect::LayoutAnswer(..) => continue,
+                    Effect::RegistryChanged(_) | Effect::Found(..) => continue,
                 };
                 let to = to.0 as usize - 1;
-                if !self.cut.contains(&(at, to)) {
+                if to < self.nodes.len() && !self.cut.contains(&(at, to)) {
                     inputs.insert(0, (to, carried));
                 }
             }
@@ -467,6 +527,16 @@ impl SmallCluster {
             self.step_until(u64::MAX, Node::next_timer_us);
         }
         panic!("never answered");
+    }
+}
+
+fn member(id: u64) -> Member {
+    Member {
+        id: NodeId(id),
+        name: format!("n{id}"),
+        zone: String::new(),
+        host: format!("h{id}"),
+        capacity_bytes: 1,
     }
 }
 

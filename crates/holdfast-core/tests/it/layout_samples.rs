@@ -1,0 +1,114 @@
+//! An example of every row and message of format level 3.
+
+use std::sync::Arc;
+
+use holdfast_core::fingerprint::Digest;
+use holdfast_core::ids::NodeId;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse};
+use holdfast_core::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
+use holdfast_core::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
+use holdfast_core::register::Ballot;
+use holdfast_core::storage::Space;
+
+use crate::samples::{copy, multipart_row, place};
+
+const BALLOT: Ballot = Ballot { number: 3, run: 0xb0b0 };
+
+fn member(id: u64) -> Member {
+    Member {
+        id: NodeId(id),
+        name: format!("n{id}"),
+        zone: "z".into(),
+        host: format!("h{id}"),
+        capacity_bytes: 1_000,
+    }
+}
+
+/// With two spares.
+pub fn settled() -> Arc<Layout> {
+    let mut edits: Vec<LayoutEdit> = [4, 5]
+        .map(|id| LayoutEdit::Join(member(id), format!("h{id}:9002")))
+        .into();
+    edits.push(LayoutEdit::Tune(LayoutSettings {
+        move_bytes_per_s: 0x0a0b,
+        replace_after_ms: 0x0c0d,
+    }));
+    let change = LayoutChange {
+        edits,
+        ..LayoutChange::default()
+    };
+    Arc::new(
+        Layout::new((1..=3).map(member).collect(), 1)
+            .changed(&change, &QuorumsInUse::new())
+            .expect("a layout"),
+    )
+}
+
+/// Forced, with a member in each role. Only one serves, so that no optimiser has a choice.
+pub fn joint() -> Arc<Layout> {
+    let edits = vec![LayoutEdit::Remove(NodeId(1)), LayoutEdit::Drain(NodeId(2))];
+    let change = LayoutChange {
+        edits,
+        force: Some(0x0e0f),
+        ..LayoutChange::default()
+    };
+    Arc::new(settled().changed(&change, &QuorumsInUse::new()).expect("a layout"))
+}
+
+pub fn vote() -> LayoutVote {
+    LayoutVote {
+        promised: Ballot { number: 4, run: 5 },
+        accepted: Some((BALLOT, joint())),
+    }
+}
+
+pub fn messages() -> Vec<(&'static str, Message)> {
+    let op = OpId(0x0102);
+    let ask = |ask| Message::Layout { op, ask: Box::new(ask) };
+    let reply = |reply| Message::LayoutReply { op, result: Ok(reply) };
+    let rows = || RangeRows {
+        rows: vec![(place().row_key(), Digest([0xd1; 16]))],
+        to: vec![9],
+    };
+    let moved = || MovedRows {
+        key_count: 3,
+        records: vec![(place(), copy())],
+        multipart: vec![multipart_row()],
+    };
+    let report = |is_choosing, is_filled| {
+        reply(LayoutReply::Report(LayoutReport {
+            promised: BALLOT,
+            is_choosing,
+            copies: vec![3, 255],
+            is_filled,
+            has_handed_over: false,
+        }))
+    };
+    vec![
+        ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
+        ("layout-report", ask(LayoutRequest::Report)),
+        ("layout-prepare", ask(LayoutRequest::Prepare(BALLOT))),
+        ("layout-accept", ask(LayoutRequest::Accept(BALLOT, joint()))),
+        ("layout-digests", ask(LayoutRequest::Digests(Space::Uploads, rows()))),
+        ("layout-fetch", ask(LayoutRequest::Fetch(Space::Rows, rows()))),
+        (
+            "layout-lacks",
+            ask(LayoutRequest::Lacks(ComparisonSubject::Chunks, rows())),
+        ),
+        ("layout-merge", ask(LayoutRequest::Merge(moved()))),
+        ("layout-reply-choosing", report(true, false)),
+        ("layout-reply-filled", report(false, true)),
+        ("layout-reply-vote", reply(LayoutReply::Vote(vote()))),
+        ("layout-reply-digests", reply(LayoutReply::Digests(rows()))),
+        ("layout-reply-rows", reply(LayoutReply::Rows(moved()))),
+        ("layout-reply-lacking", reply(LayoutReply::Lacking(vec![true, false]))),
+        ("layout-reply-merged", reply(LayoutReply::Merged)),
+        (
+            "layout-reply-refused",
+            Message::LayoutReply {
+                op,
+                result: Err(Refusal::Abstains),
+            },
+        ),
+    ]
+}

@@ -1,0 +1,217 @@
+//! Races in a change of the members that need more coincidences than seeds bring about. A story with
+//! a planted fault runs twice: the promise must hold without the fault, and break with it.
+
+use holdfast_core::condition::WriteCondition;
+use holdfast_core::effect::ClientToken;
+use holdfast_core::layout::LayoutEdit::{Add, Cancel, Drain};
+use holdfast_core::layout::LayoutRefusal;
+use holdfast_core::layout_message::LayoutRequest::{self, Accept, Adopt, Lacks, Report};
+use holdfast_core::member::facts::Trust;
+use holdfast_core::message::Message;
+use holdfast_core::node::Input;
+use holdfast_core::place::Place;
+use holdfast_core::planted::Planted;
+use holdfast_core::request::{Answer, Put, PutValue, Request, WriteFault};
+use holdfast_core::round_message::RoundRequest;
+use holdfast_core::storage::Space;
+
+use crate::members::{BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, wait_minutes, write};
+use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, node_at};
+
+/// Plays a story with the founders 0 to 2 and the spare 3.
+fn holds_only_without(fault: Planted, story: fn(&mut SmallCluster) -> bool) {
+    for planted in [None, Some(fault)] {
+        assert_eq!(
+            story(&mut cluster(3, 1, planted)),
+            planted.is_none(),
+            "with {planted:?}"
+        );
+    }
+}
+
+fn asked(message: &Message) -> Option<&LayoutRequest> {
+    if let Message::Layout { ask, .. } = message {
+        Some(ask)
+    } else {
+        None
+    }
+}
+
+fn is_forked(cluster: &SmallCluster, a: usize, b: usize) -> bool {
+    let [a, b] = [a, b].map(|at| cluster.nodes[at].0.layout());
+    a.stamp() == b.stamp() && a != b
+}
+
+fn create() -> Put {
+    Put {
+        condition: Some(Box::new(WriteCondition::absent())),
+        ..object("k")
+    }
+}
+
+fn is_taken(cluster: &mut SmallCluster, at: usize) -> bool {
+    cluster.answers();
+    match cluster.ask_as(2, at, Request::Put(create())) {
+        Answer::WriteFailed(error) if matches!(error.fault, WriteFault::Unmet(_)) => true,
+        Answer::Put(_) => false,
+        other => panic!("the round failed: {other:?}"),
+    }
+}
+
+/// 0 and 1 choose a layout, while 2 keeps asking for votes. Then 1 forgets its vote.
+#[test]
+fn a_lost_disk_does_not_vote_a_second_time() {
+    holds_only_without(Planted::LostDiskChoosesLayout, |cluster| {
+        cluster.loses = |from, to, _| from > 1 || to > 1;
+        cluster.change(0, wait_minutes(1)).expect("chosen");
+        cluster.feed(2, Input::ChangeLayout(ClientToken(1), wait_minutes(2)));
+        cluster.loses = |from, to, _| from == 0 || to == 0;
+        cluster.wipe(1, true);
+        cluster.pass_ms(10_000);
+        !is_forked(cluster, 0, 2)
+    });
+}
+
+/// Only 3 learns what 0 and 1 have chosen. 1 loses its disk, and 0 cannot finish the choice.
+#[test]
+fn a_lost_disk_waits_for_a_choice_that_is_under_way() {
+    holds_only_without(Planted::LostDiskIgnoresChoice, |cluster| {
+        cluster.loses = |_, to, message| to == 2 || matches!(asked(message), Some(Adopt(_)));
+        cluster.change(3, wait_minutes(1)).expect("chosen");
+        cluster.loses = |from, _, message| from == 3 || matches!(asked(message), Some(Accept(..)));
+        cluster.wipe(1, true);
+        cluster.pass_ms(5 * MINUTE_MS);
+        cluster.loses = |from, _, _| from == 3 || from == 0;
+        _ = cluster.change(2, wait_minutes(2));
+        !is_forked(cluster, 2, 3)
+    });
+}
+
+/// 3 is filled, the change is cancelled, 0 and 2 take a write, and 3 replaces 2 after all.
+#[test]
+fn a_home_that_joins_again_is_filled_again() {
+    holds_only_without(Planted::FillKeptAcrossLayouts, |cluster| {
+        cluster.loses = |_, _, message| asked(message) == Some(&Report);
+        cluster.change(0, edits(&[replace(2, 3)])).expect("chosen");
+        cluster.pass_ms(10_000);
+        cluster.change(0, edits(&[Cancel])).expect("chosen");
+        cluster.loses = |_, to, message| match message {
+            Message::Write(_) => to == 1,
+            _ => matches!(message, Message::Compare { .. }) || matches!(asked(message), Some(Lacks(..))),
+        };
+        write(cluster, 0, object("k"));
+        cluster.change(0, edits(&[replace(2, 3)])).expect("chosen");
+        cluster.pass_ms(10_000);
+        cluster.isolate(0);
+        exists(cluster, 1, "k")
+    });
+}
+
+/// `a` and `b` choose a value that only `a` commits. 3 replaces `a`, and runs a round with `c`.
+#[test]
+fn a_new_home_knows_what_the_old_ones_have_accepted() {
+    holds_only_without(Planted::RegistersNotMoved, |cluster| {
+        let homes = cluster
+            .layout
+            .new_homes(Place::of(&BUCKET, "k", PARTITION_BITS).partition, 3);
+        let [a, b, c] = [0, 1, 2].map(|at| homes[at].0 as usize - 1);
+        cluster.part(a, c);
+        cluster.loses =
+            |_, _, message| matches!(message, Message::Round { ask, .. } if matches!(**ask, RoundRequest::Commit(..)));
+        cluster.begin(1, a, Request::Put(create()));
+        cluster.isolate(a);
+        cluster.loses =
+            |_, _, message| matches!(message, Message::Round { ask, .. } if !matches!(**ask, RoundRequest::Copy(_)));
+        cluster.change(b, edits(&[replace(a, 3)])).expect("chosen");
+        cluster.pass_ms(15_000);
+        cluster.isolate(b);
+        cluster.loses = |_, _, _| false;
+        is_taken(cluster, c)
+    });
+}
+
+/// A former home hands its row over two hours after the object was deleted.
+#[test]
+fn a_former_home_brings_nothing_back() {
+    holds_only_without(Planted::CollectedBesideFormerHomes, |cluster| {
+        write(cluster, 0, object("k"));
+        cluster.loses = |_, _, message| matches!(asked(message), Some(Lacks(..)));
+        cluster.change(0, edits(&[replace(2, 3)])).expect("chosen");
+        cluster.pass_ms(10_000);
+        write(
+            cluster,
+            0,
+            Put {
+                value: PutValue::Deletion,
+                ..object("k")
+            },
+        );
+        cluster.pass_ms(120 * MINUTE_MS);
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(2 * MINUTE_MS);
+        assert_eq!(members(cluster, 0), [0, 1, 3]);
+        !exists(cluster, 0, "k")
+    });
+}
+
+#[test]
+fn a_damaged_register_does_not_spread_to_the_new_homes() {
+    let mut cluster = cluster(3, 2, None);
+    write(&mut cluster, 0, create());
+    assert!(
+        cluster.nodes[0]
+            .1
+            .corrupt(Space::Registers, &Place::of(&BUCKET, "k", PARTITION_BITS).row_key())
+    );
+    cluster
+        .change(0, edits(&[replace(1, 3), replace(2, 4)]))
+        .expect("chosen");
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 3, 4]);
+    assert!(is_taken(&mut cluster, 3));
+}
+
+/// The lost disk waits for the choice, and the choice needs the vote of the lost disk.
+#[test]
+fn two_voters_finish_a_choice_although_one_loses_its_disk() {
+    let mut cluster = cluster(2, 1, None);
+    write(&mut cluster, 0, object("k"));
+    cluster.loses = |_, _, message| matches!(asked(message), Some(Accept(..)));
+    assert_eq!(
+        cluster.change(0, edits(&[Add(node_at(2))])),
+        Err(LayoutRefusal::Undecided)
+    );
+    cluster.wipe(1, true);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(5 * MINUTE_MS);
+    assert_eq!(members(&cluster, 1), [0, 1, 2]);
+    cluster.isolate(0);
+    assert!(exists(&mut cluster, 1, "k"));
+}
+
+/// It starts with the founding layout, in which nobody could tell it of its loss.
+#[test]
+fn the_only_founder_refills_a_disk_that_it_loses_after_the_cluster_has_grown() {
+    let mut cluster = cluster(1, 2, None);
+    cluster
+        .change(0, edits(&[Add(node_at(1)), Add(node_at(2))]))
+        .expect("chosen");
+    cluster.pass_ms(10_000);
+    cluster.wipe(0, true);
+    cluster.pass_ms(10_000);
+    assert_eq!(cluster.nodes[0].0.trust(), Trust::Filling);
+    cluster.pass_ms(COMPARE_EVERY_MS + MINUTE_MS);
+    assert_eq!(cluster.nodes[0].0.trust(), Trust::Sound);
+}
+
+#[test]
+fn a_drained_node_that_takes_all_for_dead_still_learns_that_it_has_left() {
+    let mut cluster = cluster(4, 0, None);
+    cluster.loses =
+        |_, to, message| matches!(asked(message), Some(Adopt(layout)) if layout.role(node_at(to)).is_none());
+    cluster.change(0, edits(&[Drain(node_at(3))])).expect("chosen");
+    cluster.pass_ms(2 * MINUTE_MS);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(members(&cluster, 3), [0, 1, 2]);
+}

@@ -1,0 +1,361 @@
+//! Changes of the members, played by hand: last resorts, refusals, the autopilot, and what moves.
+
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::{ChunkId, PartId};
+use holdfast_core::layout::LayoutEdit::{Add, Drain, Remove, Replace, Tune};
+use holdfast_core::layout::{LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, MemberRole};
+use holdfast_core::node::Input;
+use holdfast_core::planted::Planted;
+use holdfast_core::registry::{RegistryEntry, system_settings};
+use holdfast_core::registry_change::RegistryRow;
+use holdfast_core::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
+use holdfast_core::storage::{Space, Storage};
+use holdfast_sim::coverage::Situation;
+use holdfast_sim::run::{RunOptions, run};
+use std::collections::BTreeMap;
+
+use crate::small_cluster::{SmallCluster, key, node_at, settings};
+
+pub(crate) const MINUTE_MS: u64 = 60_000;
+pub(crate) const BUCKET: BucketSettings = BucketSettings {
+    shards: 16,
+    sloppy: false,
+    ..settings(2)
+};
+
+/// Founders and spares that know the bucket.
+pub(crate) fn cluster(founders: u64, spares: usize, fault: Option<Planted>) -> SmallCluster {
+    let mut cluster = SmallCluster::with_fault(founders, fault);
+    let bucket = Bucket {
+        name: "b".into(),
+        settings: BUCKET,
+        owner: String::new(),
+        created_ms: 1,
+        conflict: Conflict::Newest,
+        state: BucketState::Live,
+        deletions: 0,
+        access: BucketAccess::default(),
+    };
+    write(
+        &mut cluster,
+        0,
+        RegistryRow::default().replace(system_settings(founders as usize), &RegistryEntry::Bucket(bucket)),
+    );
+    (0..spares).for_each(|_| cluster.add_spare());
+    cluster.pass_ms(10_000);
+    cluster
+}
+
+pub(crate) fn edits(edits: &[LayoutEdit]) -> LayoutChange {
+    LayoutChange {
+        edits: edits.to_vec(),
+        ..LayoutChange::default()
+    }
+}
+
+pub(crate) const fn replace(old: usize, new: usize) -> LayoutEdit {
+    Replace {
+        old: node_at(old),
+        new: node_at(new),
+    }
+}
+
+pub(crate) fn wait_minutes(minutes: u64) -> LayoutChange {
+    edits(&[Tune(LayoutSettings {
+        replace_after_ms: minutes * MINUTE_MS,
+        ..LayoutSettings::default()
+    })])
+}
+
+pub(crate) fn object(name: &str) -> Put {
+    let value = PutValue::Object {
+        etag: name.into(),
+        headers: Vec::new(),
+        body: StoredBody::Inline(vec![7; 16 << 10].into()),
+    };
+    Put {
+        settings: BUCKET,
+        key: key(name),
+        context: None,
+        value,
+        w: None,
+        wait_all: false,
+        condition: None,
+    }
+}
+
+pub(crate) fn write(cluster: &mut SmallCluster, at: usize, put: Put) {
+    // The time is the request id, so it must go on.
+    cluster.pass_ms(1_500);
+    let answer = cluster.ask_as(cluster.passed_ms().into(), at, Request::Put(put));
+    assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+}
+
+pub(crate) fn exists(cluster: &mut SmallCluster, at: usize, name: &str) -> bool {
+    match cluster.ask(
+        at,
+        Request::Get(Get {
+            settings: BUCKET,
+            key: key(name),
+            r: None,
+            bodies: WantedBodies::All,
+        }),
+    ) {
+        Answer::Got(got) => got.record.visible().is_some(),
+        other => panic!("the read failed: {other:?}"),
+    }
+}
+
+/// The members by a node's layout, in which no change may be under way.
+pub(crate) fn members(cluster: &SmallCluster, at: usize) -> Vec<usize> {
+    let layout = cluster.nodes[at].0.layout();
+    assert!(!layout.is_changing(), "{:?}", cluster.nodes[at].0.move_progress());
+    layout.members().iter().map(|member| member.id.0 as usize - 1).collect()
+}
+
+#[test]
+fn some_seeds_with_changes_hold_and_replay() {
+    for (seed, rounds) in [(0, false), (1, true)] {
+        let options = RunOptions {
+            members: true,
+            rounds,
+            ..RunOptions::default()
+        };
+        let report = run(seed, options);
+        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
+        assert!(report.coverage.count(Situation::SettledUnderLoad) > 0);
+        assert_eq!(run(seed, options).hash, report.hash);
+    }
+}
+
+#[test]
+fn a_refused_change_changes_nothing() {
+    let mut cluster = cluster(3, 1, None);
+    let before = cluster.nodes[0].0.layout().clone();
+    assert_eq!(
+        cluster.change(0, edits(&[Remove(node_at(1))])),
+        Err(LayoutRefusal::IsUp(node_at(1)))
+    );
+    assert_eq!(
+        cluster.change(
+            0,
+            LayoutChange {
+                force: Some(1),
+                ..wait_minutes(1)
+            }
+        ),
+        Err(LayoutRefusal::HasMajority)
+    );
+    cluster.isolate(3);
+    for edit in [Add(node_at(3)), replace(1, 3)] {
+        assert_eq!(
+            cluster.change(0, edits(&[edit])),
+            Err(LayoutRefusal::IsDown(node_at(3)))
+        );
+    }
+    assert_eq!(cluster.change(3, wait_minutes(1)), Err(LayoutRefusal::NoMajority));
+    cluster.freeze(0);
+    assert_eq!(cluster.change(0, wait_minutes(1)), Err(LayoutRefusal::NoMajority));
+    cluster.thaw(0);
+    cluster.pass_ms(MINUTE_MS);
+    assert!(cluster.nodes.iter().all(|(node, _)| *node.layout() == before));
+}
+
+#[test]
+fn the_last_of_three_forces_a_layout_and_grows_again() {
+    for is_restarted in [false, true] {
+        let mut cluster = cluster(3, 0, None);
+        write(&mut cluster, 0, object("k"));
+        cluster.isolate(0);
+        if is_restarted {
+            cluster.restart_alone(0);
+        }
+        let removal = edits(&[Remove(node_at(1)), Remove(node_at(2))]);
+        assert_eq!(cluster.change(0, removal.clone()), Err(LayoutRefusal::NoMajority));
+        assert!(
+            cluster
+                .change(
+                    0,
+                    LayoutChange {
+                        force: Some(9),
+                        ..removal
+                    }
+                )
+                .expect("forced")
+                .era
+                > 1
+        );
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(members(&cluster, 0), [0]);
+        assert!(exists(&mut cluster, 0, "k"));
+
+        // The two were only cut off. What they have written since must not get in.
+        write(&mut cluster, 1, object("other era"));
+        cluster.join(0, 1);
+        cluster.add_spare();
+        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(members(&cluster, 0), [0, 3]);
+        assert_eq!(cluster.nodes[1].0.layout().role(node_at(1)), None);
+        assert!(exists(&mut cluster, 3, "k") && !exists(&mut cluster, 3, "other era"));
+    }
+}
+
+#[test]
+fn two_dead_of_five_are_removed_only_by_giving_up() {
+    let mut cluster = cluster(5, 0, None);
+    let names: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();
+    names.iter().for_each(|name| write(&mut cluster, 0, object(name)));
+    cluster.isolate(3);
+    cluster.isolate(4);
+    let removal = edits(&[Remove(node_at(3)), Remove(node_at(4))]);
+    assert!(matches!(
+        cluster.change(0, removal.clone()),
+        Err(LayoutRefusal::WouldLoseData(_))
+    ));
+    cluster
+        .change(
+            0,
+            LayoutChange {
+                gives_up: true,
+                ..removal
+            },
+        )
+        .expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 1, 2]);
+    cluster.isolate(0);
+    assert!(names.iter().all(|name| exists(&mut cluster, 1, name)));
+}
+
+/// Whether the autopilot removes node 1, which dies after `prepare`.
+fn is_replaced(founders: u64, spares: usize, prepare: fn(&mut SmallCluster)) -> bool {
+    let mut cluster = cluster(founders, spares, None);
+    cluster.change(0, wait_minutes(3)).expect("chosen");
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|(node, _)| node.set_disk(10 << 30, 100 << 30));
+    prepare(&mut cluster);
+    cluster.pass_ms(10_000);
+    cluster.isolate(1);
+    cluster.pass_ms(3 * MINUTE_MS - 20_000);
+    assert_eq!(
+        cluster.nodes[0].0.layout().role(node_at(1)),
+        Some(MemberRole::Serving),
+        "too early"
+    );
+    cluster.pass_ms(2 * MINUTE_MS);
+    !members(&cluster, 0).contains(&1)
+}
+
+#[test]
+fn the_autopilot_replaces_a_dead_member_only_where_that_does_no_harm() {
+    assert!(is_replaced(4, 0, |_| {}));
+    assert!(is_replaced(3, 1, |_| {}));
+    assert!(!is_replaced(3, 0, |_| {}), "fewer copies");
+    assert!(!is_replaced(5, 0, |cluster| cluster.isolate(2)), "two are down");
+    assert!(
+        !is_replaced(4, 0, |cluster| cluster.feed(0, Input::Maintain(node_at(1), true))),
+        "in maintenance"
+    );
+    assert!(!is_replaced(4, 0, |cluster| cluster.stop(1)), "stopped in order");
+    assert!(
+        !is_replaced(4, 0, |cluster| cluster.nodes[2].0.set_disk(70 << 30, 100 << 30)),
+        "no room"
+    );
+    assert!(
+        !is_replaced(4, 0, |cluster| _ = cluster.change(0, wait_minutes(0))),
+        "turned off"
+    );
+    let own_zone = |cluster: &mut SmallCluster| {
+        let mut member = cluster.layout.members()[1].clone();
+        member.zone = "other".into();
+        cluster.change(0, edits(&[LayoutEdit::Update(member)])).expect("chosen");
+    };
+    assert!(!is_replaced(4, 0, own_zone), "fewer zones");
+}
+
+/// The length of every body and chunk, by its node and name.
+fn holdings(cluster: &SmallCluster) -> BTreeMap<(usize, Vec<u8>), usize> {
+    let mut held = BTreeMap::new();
+    for (at, (_, store)) in cluster.nodes.iter().enumerate() {
+        held.extend(
+            store
+                .rows(Space::Bodies)
+                .map(|(key, body)| ((at, key.to_vec()), body.len())),
+        );
+        let chunks = cluster
+            .layout
+            .partitions()
+            .flat_map(|partition| store.chunks(partition, None, usize::MAX).expect("readable"));
+        held.extend(chunks.map(|chunk| ((at, chunk.id.part.0.to_be_bytes().to_vec()), chunk.length as usize)));
+    }
+    held
+}
+
+#[test]
+fn all_messages_of_a_change_are_at_most_a_tenth_more_than_what_must_move() {
+    const BYTES_PER_S: u64 = 100_000;
+    let mut cluster = cluster(1, 5, None);
+    for number in 1..=200 {
+        write(&mut cluster, 0, object(&format!("k{number}")));
+        let id = ChunkId {
+            part: PartId(number),
+            index: 0,
+        };
+        let chunk = WriteChunk {
+            settings: BUCKET,
+            owner: key("k"),
+            id,
+            commit_deadline_ms: u64::MAX,
+            body: vec![7; 64 << 10].into(),
+        };
+        assert_eq!(cluster.ask(0, Request::WriteChunk(chunk)), Answer::ChunkWritten);
+    }
+    cluster
+        .change(
+            0,
+            edits(&[Tune(LayoutSettings {
+                move_bytes_per_s: BYTES_PER_S,
+                replace_after_ms: 0,
+            })]),
+        )
+        .expect("chosen");
+    let add = |at| Add(node_at(at));
+    for change in [
+        vec![add(1), add(2)],
+        vec![add(3), add(4)],
+        vec![replace(1, 5)],
+        vec![Drain(node_at(2))],
+        vec![Remove(node_at(3))],
+    ] {
+        if change == [Remove(node_at(3))] {
+            cluster.isolate(3);
+        }
+        let before = holdings(&cluster);
+        cluster.sent_bytes = Some(0);
+        cluster.change(0, edits(&change)).expect("chosen");
+        cluster.pass_ms(5_000);
+        assert!(
+            cluster.sent_bytes < Some(6 * 6 * BYTES_PER_S as usize),
+            "{change:?} is not throttled"
+        );
+        cluster.pass_ms(7 * MINUTE_MS);
+        let (after, members) = (holdings(&cluster), members(&cluster, 0));
+        let copies = after
+            .iter()
+            .filter(|((at, _), bytes)| members.contains(at) && **bytes >= 16 << 10)
+            .count();
+        assert_eq!(copies, 3 * 400, "{change:?}");
+        let needed: usize = after
+            .iter()
+            .filter(|(name, _)| !before.contains_key(name))
+            .map(|(_, bytes)| bytes)
+            .sum();
+        let sent = cluster.sent_bytes.unwrap_or(0);
+        println!("{change:?}: sent {sent} bytes for {needed}");
+        assert!(sent * 10 <= needed * 11);
+    }
+}
