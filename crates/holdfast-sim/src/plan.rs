@@ -277,7 +277,10 @@ impl SeedPlan {
         }
         self.changes = Some(ChangePlan {
             joiners: rng.between(2, 3) as usize,
-            serving_min: if has_bad_disk || has_death {
+            serving_min: if self.has(FaultKind::Rot) {
+                // With fewer homes, a read may need the rotten copy.
+                self.buckets.iter().map(|bucket| bucket.n.into()).fold(3, usize::max)
+            } else if has_bad_disk || has_death {
                 3
             } else {
                 rng.between(1, 3) as usize

@@ -20,7 +20,7 @@ use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::coordinators::{CoordinatorStep, Origin, unavailable_write, unchanged, unknown, write_fault};
 use crate::ids::SYSTEM_BUCKET;
 use crate::ids::{NodeId, ObjectKey, Tick};
-use crate::layout::N_ALL;
+use crate::layout::{MemberRole, N_ALL};
 use crate::place::Place;
 use crate::planted::Planted;
 use crate::quorum::{Tally, Vote};
@@ -170,7 +170,9 @@ impl CoordinatorStep<'_> {
         key: &ObjectKey,
     ) -> Option<ClientRequest> {
         let place = self.place(settings, key);
-        if self.layout().is_home(self.me(), place.partition, settings.n) {
+        // A drained member is still a home of the registry, but may leave in the middle of the write.
+        let is_drained = !self.layout().is_joint() && self.layout().role(self.me()) == Some(MemberRole::Leaving);
+        if !is_drained && self.layout().is_home(self.me(), place.partition, settings.n) {
             if !self.defers_to_other_home(origin, &place, settings.n) {
                 return Some(request);
             }

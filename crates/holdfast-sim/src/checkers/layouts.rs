@@ -13,7 +13,7 @@ use holdfast_core::request::{Answer, ReadFault, WriteError, WriteFault};
 use holdfast_core::storage::{Space, Storage};
 
 use crate::trace_text;
-use crate::truth::Truth;
+use crate::truth::{Truth, copies_of};
 use crate::world::RecordingDisk;
 
 /// The layouts that any node has taken for chosen.
@@ -69,12 +69,13 @@ pub fn check_zones(layout: &Layout) -> Option<String> {
 /// Every read quorum of a settled layout includes a home that has had each acknowledged write. Reads
 /// seldom show a gap, because comparisons close it soon.
 #[must_use]
-pub fn check_filled(truth: &Truth, nodes: &[NodeId]) -> Option<String> {
+pub fn check_filled(truth: &Truth, layout: &Layout, nodes: &[NodeId]) -> Option<String> {
     truth.all_keys().find_map(|(key, of)| {
+        let homes = layout.new_homes(of.place.partition, copies_of(&of.settings));
         let r = if of.settings.id == SYSTEM_BUCKET {
-            of.homes.len() / 2 + 1
+            homes.len() / 2 + 1
         } else {
-            of.homes.len().min(of.settings.r.into())
+            homes.len().min(of.settings.r.into())
         };
         let missed = of.acked.iter().map(|write| truth.write(*write)).find(|write| {
             let is_due = write.acked.as_ref().is_some_and(|acked| acked.by_homes)
@@ -82,10 +83,7 @@ pub fn check_filled(truth: &Truth, nodes: &[NodeId]) -> Option<String> {
                     .dots
                     .iter()
                     .all(|dot| of.dots[dot.0].dead_us.is_none() && !of.forgotten.contains(dot.0));
-            let homes = nodes
-                .iter()
-                .zip(&truth.copies)
-                .filter(|(node, _)| of.homes.contains(node));
+            let homes = nodes.iter().zip(&truth.copies).filter(|(node, _)| homes.contains(node));
             is_due
                 && homes
                     .filter(|(_, copies)| {

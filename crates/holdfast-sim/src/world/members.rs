@@ -71,7 +71,7 @@ impl World {
             monitor.report(
                 self.now_us,
                 Promise::FilledFirst,
-                layouts::check_filled(&monitor.truth, &self.ids),
+                layouts::check_filled(&monitor.truth, layout, &self.ids),
             );
         }
         let before = std::mem::replace(&mut self.layout, layout.clone());
