@@ -10,7 +10,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} members are {{ $labels.state }} that are not in maintenance"
-          do: "`holdfast cluster members` names them: start them"
+          do: "`holdfast cluster members` names them: start them, or use `holdfast cluster replace`"
       - alert: HoldfastMayHaveLostWrites
         expr: holdfast_copies_lost > 0 or holdfast_repair_unhealed > 0
         labels: { severity: critical }
@@ -82,6 +82,13 @@ groups:
         annotations:
           summary: "objects have had fewer copies than their bucket asks for, for 15 minutes, and not by maintenance"
           do: "`holdfast cluster status` names the nodes; stop no other node until all nodes are up and have disk space"
+      - alert: HoldfastChangeStuck
+        expr: max by (job) (holdfast_health_finding{kind="change_stuck"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "a change of the members does not go on"
+          do: "`holdfast cluster layout` says what it waits for; start that member, free its disk, or cancel the change"
       - alert: HoldfastDiskFull
         expr: max by (job) (holdfast_health_finding{kind="disk_full"}) == 1
         for: 1m

@@ -1,5 +1,5 @@
-# Five nodes. The number stands in two places, `replicas` and `--cluster-of`. It is settled when the
-# cluster is founded: this version can neither add nor remove nodes.
+# Five nodes. The number stands in two places, `replicas` and `--cluster-of`. After the founding
+# only `replicas` counts. Read docs/members.md before you change it: drain a pod before it goes.
 #
 # All pods have the same command line. Each advertises its own name in the service `holdfast`. The
 # pod that finds its name first in --join founds the cluster; the others wait for it.
@@ -69,8 +69,8 @@ spec:
             # A pod that is told to stop serves for this long, so it needs no preStop hook. The
             # readiness probe notices within 10 s; the rest is for proxies to learn of it.
             - { name: HOLDFAST_SHUTDOWN_DELAY_S, value: "15" }
-            # Copies are spread over zones first, and over machines second. Both are settled at the
-            # founding.
+            # Copies are spread over zones first, and over machines second. Both are read when the
+            # node joins.
             - name: HOLDFAST_HOST
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             # Kubernetes 1.35 copies the zone of a machine to its pods. Older versions leave this

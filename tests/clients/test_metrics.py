@@ -27,6 +27,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastUnsafe": ({"holdfast_unsafe_no_sync": "1"}, 20),
     "HoldfastTooFewCopies": (found("unavailable"), 20),
     "HoldfastCopiesMissing": (found("copies_missing", "refilling"), 20),
+    "HoldfastChangeStuck": (found("change_stuck"), 20),
     "HoldfastDiskFull": (found("disk_full"), 20),
     "HoldfastCertificateExpiring": (found("certificate_expiring"), 80),
     "HoldfastCertificateExpired": (found("certificate_expired"), 20),

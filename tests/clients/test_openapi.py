@@ -47,7 +47,7 @@ expected-statuses = [{usual}, "400", "412"]
 
 # Nor that a string holds a policy, which fields exclude each other, and that an end lies in the future.
 [[operations]]
-include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy"]
+include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy", "preview_layout"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
@@ -63,6 +63,8 @@ expected-statuses = [{usual}, "412", "416"]
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
 # A request that replaced the admin token would end the run.
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
+# So would one that drained the node.
+EXCLUDED += ["--exclude-path", "/v1/layout/apply"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 
 

@@ -338,6 +338,35 @@ def _(op: str, name: str) -> None:
     assert [part["number"] for part in ok("upload_info", begun)["parts"]] == [4, 5]
 
 
+LAYOUT_REFUSALS: dict[str, tuple[Json, str]] = {
+    ".based_on": ({".based_on": "0.0"}, "since the preview"),
+    ".add": ({".add": ["node-1"]}, "serving already"),
+    ".drain": ({".drain": ["node-0", "node-1", "node-2"]}, "no member would be left"),
+    ".remove": ({".remove": ["node-1"]}, "node-1 is up"),
+    ".cancel": ({".cancel": True}, "nothing_to_cancel"),
+    ".give_up": ({".give_up": True}, "only the removal"),
+    ".force": ({".force": True, ".remove": ["node-1"]}, "has_majority"),
+    ".zone": ({".set": [{"member": "node-1", "zone": "a b"}]}, "without spaces"),
+    ".capacity_bytes": ({".set": [{"member": "node-1", "capacity_bytes": 0}]}, "more than 0"),
+    # No disk is full here, so only its type is tried.
+    ".ignore_space": ({".ignore_space": "yes"}, "expected a boolean"),
+    **dict.fromkeys((".set", ".member"), ({".set": [{"member": "nobody"}]}, "nobody is no member")),
+    **dict.fromkeys((".replace", ".old", ".new"), ({".replace": [{"old": "node-1", "new": "node-1"}]}, "replace itself")),
+}
+
+
+@probe("preview_layout apply_layout", " ".join(LAYOUT_REFUSALS))
+def _(op: str, name: str) -> None:
+    given, refusal = LAYOUT_REFUSALS[name]
+    assert refusal in call(op, {".based_on": ok("layout_status")["stamp"]} | given).text
+
+
+@probe("preview_layout apply_layout", ".move_bytes_per_s .replace_after_s")
+def _(op: str, name: str) -> None:
+    answer = ok(op, {".based_on": ok("layout_status")["stamp"], name: 777})
+    assert (answer.get("change") or ok("layout_status"))[name[1:]] == 777
+
+
 @probe("chord_lookup", "position")
 def _(op: str, name: str) -> None:
     assert ok(op, position="8" * 16, bucket=None, key=None)["position"] == "8" * 16

@@ -18,6 +18,7 @@ import nodes  # noqa: E402
 import objects  # noqa: E402
 from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_in, violations  # noqa: E402
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
+from layout import layout  # noqa: E402
 from load import load  # noqa: E402
 from rights import rights  # noqa: E402
 
@@ -25,7 +26,7 @@ URL = REST_ENDPOINTS[0]
 VICTIM = 2
 # The weight of everything the browser loads, and how long the first picture may take on loopback. Builders are busy: there
 # the time has some room; docs/console.md has what an idle machine takes.
-BYTES_MAX = 170 * 1024
+BYTES_MAX = 177 * 1024
 FIRST_PICTURE_MS_MAX = 100 if nodes.os.environ.get("HOLDFAST_IDLE") else 1500
 
 PAGES = {
@@ -36,6 +37,7 @@ PAGES = {
     "object": "/console/buckets/photos/object?key=sea%2Fkelp.png",
     "nodes": "/console/nodes",
     "node": "/console/nodes/node-0",
+    "layout": "/console/layout",
     "conflicts": "/console/conflicts",
     "conflict": "/console/conflicts/carts?key=anna.txt",
     "activity": "/console/activity",
@@ -160,7 +162,7 @@ def status(path, cookie, node=0, header=True, **headers):
 
 
 def weight(opened):
-    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than 170 KiB"):
+    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than 177 KiB"):
         with opened.page(URL) as page:
             sizes = {}
             page.on("response", lambda answer: sizes.update({answer.url: answer}) if "/console/" in answer.url else None)
@@ -645,4 +647,6 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     keys(opened)
     palette(opened)
     rights(opened)
+with browser() as opened:
+    layout(opened)
 finish()

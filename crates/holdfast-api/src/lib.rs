@@ -6,6 +6,7 @@
 //! - [`s3`], [`rest`], [`grpc`]: the protocols
 //! - `console`: the web console; `watch`: what it shows of the whole cluster
 //! - `health`: judges the cluster, for people, scripts and alerts
+//! - `layout_change`: previews a change of the members
 //! - [`ingest`]: receives the body of a write
 //! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
@@ -20,6 +21,7 @@ mod dots;
 pub mod grpc;
 mod health;
 pub mod ingest;
+mod layout_change;
 mod link_keys;
 mod object_validation;
 pub mod operations;
@@ -33,5 +35,6 @@ pub mod serve;
 pub mod server;
 mod tickets;
 mod watch;
+mod wording;
 
 pub use admin_token::admin_key_id;

@@ -86,7 +86,7 @@ pub enum CliCommand {
     /// Show details of a bucket, change its policy, or recover objects of a deleted one
     #[command(subcommand)]
     Bucket(BucketCommand),
-    /// Show the members and the state of the cluster
+    /// Show the state of the cluster, and change its members
     #[command(subcommand)]
     Cluster(ClusterCommand),
     Locate(LocateArgs),

@@ -9,6 +9,7 @@ const PAGES = [
   ["buckets", "/console/buckets", "Buckets"],
   ["ring", "/console/ring", "Ring"],
   ["nodes", "/console/nodes", "Nodes"],
+  ["layout", "/console/layout", "Layout"],
   ["conflicts", "/console/conflicts", "Conflicts"],
   ["activity", "/console/activity", "Activity"],
   ["keys", "/console/keys", "Keys"],

@@ -147,11 +147,12 @@ export function sinceOf(one) {
 
 /** The state of a member: a level and a word. */
 export function stateOf(one) {
+  if (one.role === "gone") return ["away", "gone"];
   if (one.maintenance) return ["away", one.up ? "up, in maintenance" : "in maintenance"];
   if (one.up && one.facts?.soundness === "filling") return ["watch", one.refill ? `refilling, ${one.refill.percent} %` : "refilling"];
   if (one.up && one.disk_full) return ["watch", "disk full"];
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
-  if (one.up) return ["good", "up"];
+  if (one.up) return ["good", /spare|leaving/.test(one.role) ? one.role : "up"];
   if (one.state === "stopped") return ["alarm", "stopped"];
   if (one.state === "up" || one.state === "suspect") return ["alarm", "lost just now"];
   if (one.state === "unheard") return ["alarm", "not seen yet"];

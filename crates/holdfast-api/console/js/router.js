@@ -11,11 +11,12 @@ const ROUTES = [
   [/^\/console\/conflicts\/?$/, "conflicts", "Conflicts"],
   [/^\/console\/conflicts\/([^/]+)$/, "conflict", "Conflict"],
   [/^\/console\/activity\/?$/, "activity", "Activity"],
+  [/^\/console\/layout\/?$/, "layout", "Layout"],
   [/^\/console\/keys\/?$/, "keys", "Keys"],
 ];
 
 /** A limited key may not look at the cluster. */
-export const mayOpen = (session, page) => !session.limited || !["ring", "nodes", "node", "activity", "keys"].includes(page);
+export const mayOpen = (session, page) => !session.limited || !["ring", "nodes", "node", "layout", "activity", "keys"].includes(page);
 
 export const paths = {
   access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,

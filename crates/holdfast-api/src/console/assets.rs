@@ -42,6 +42,7 @@ files![
     "js/pages/access.js",
     "js/pages/signin.js",
     "js/pages/ring.js",
+    "js/pages/layout.js",
     "js/pages/locate.js",
     "js/pages/buckets.js",
     "js/pages/objects.js",
@@ -178,7 +179,7 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 170 * 1024, "{bytes} bytes");
+        assert!(bytes < 177 * 1024, "{bytes} bytes");
     }
 
     /// The content security policy forbids inline code and foreign resources. A browser reports a

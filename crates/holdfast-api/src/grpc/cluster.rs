@@ -93,7 +93,7 @@ fn view(view: &ClusterView, health: &HealthSummary, names: &NodeNames) -> v1::Cl
         kind: finding.kind.name().to_owned(),
         level: level(finding.kind.level()).into(),
         message: finding.text.clone(),
-        what_to_do: finding.kind.advice().to_owned(),
+        what_to_do: finding.advice.clone(),
     });
     v1::ClusterView {
         node: Some(names.node(view.node)),

@@ -8,9 +8,9 @@ use holdfast_core::ids::{NodeId, Partition};
 use holdfast_core::member::facts::Hinted;
 use holdfast_core::registry::N_DEFAULT;
 
-use super::wording::{counted, join_names};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::server::MemberStatus;
+use crate::wording::{counted, join_names};
 
 /// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,9 +62,45 @@ fn copies(count: usize) -> String {
     counted(count as u64, "copy", "copies")
 }
 
+/// The members that hold the data before a joint layout, or after it.
+struct HomeSet {
+    is_old: bool,
+    members: BTreeSet<NodeId>,
+}
+
 impl ClusterHealth<'_> {
     pub(super) fn copy_findings(&self) -> Vec<HealthFinding> {
-        let (up, all) = (self.members_up().count(), self.view.members.len());
+        let old = (self.layout.is_joint() && !self.layout.gives_up()).then(|| HomeSet {
+            is_old: true,
+            members: self.layout.voters().collect(),
+        });
+        let new = HomeSet {
+            is_old: false,
+            members: self.layout.serving().map(|member| member.id).collect(),
+        };
+        // A request needs both sets, so the worse one counts.
+        let judged = old
+            .into_iter()
+            .chain([new])
+            .map(|set| self.judge_homes(&set))
+            .filter(|findings| !findings.is_empty());
+        let mut findings = judged
+            .min_by_key(|findings| findings.iter().map(|finding| finding.kind).min())
+            .unwrap_or_default();
+        findings.extend(
+            [false, true]
+                .into_iter()
+                .filter_map(|is_back| self.waiting_writes(is_back)),
+        );
+        findings.extend(self.catching_up());
+        findings
+    }
+
+    fn judge_homes(&self, set: &HomeSet) -> Vec<HealthFinding> {
+        let (up, all) = (
+            self.ids_up(|member| set.members.contains(&member.id)).len(),
+            set.members.len(),
+        );
         let mut findings = Vec::new();
         if up * 2 <= all {
             findings.push(FindingKind::Unavailable.says(format!(
@@ -77,20 +113,14 @@ impl ClusterHealth<'_> {
             groups.entry(Replication::of(*settings, all)).or_default().push(name);
         }
         if groups.remove(&usual).is_some() || groups.is_empty() {
-            findings.extend(self.judge_replication(usual));
+            findings.extend(self.judge_replication(usual, set));
         }
         for (replication, names) in groups {
-            if let Some(HealthFinding { kind, text }) = self.judge_replication(replication) {
+            if let Some(HealthFinding { kind, text, .. }) = self.judge_replication(replication, set) {
                 let noun = if names.len() == 1 { "Bucket" } else { "Buckets" };
                 findings.push(kind.says(format!("{noun} {}: {text}", join_names(&names))));
             }
         }
-        findings.extend(
-            [false, true]
-                .into_iter()
-                .filter_map(|is_back| self.waiting_writes(is_back)),
-        );
-        findings.extend(self.catching_up());
         findings
     }
 
@@ -112,21 +142,23 @@ impl ClusterHealth<'_> {
         (!pairs.is_empty()).then(|| FindingKind::CatchingUp.says(format!("{who}: some objects may lack a copy.")))
     }
 
-    fn judge_replication(&self, replication: Replication) -> Option<HealthFinding> {
+    fn judge_replication(&self, replication: Replication, set: &HomeSet) -> Option<HealthFinding> {
         let Replication { n, r, w, sloppy } = replication;
-        let all = self.view.members.len();
-        let readers = self.ids_up(|member| !self.is_refilling(member));
+        let all = set.members.len();
+        let counts = |member: &MemberStatus| set.members.contains(&member.id);
+        let readers = self.ids_up(|member| counts(member) && !self.is_refilling(member));
         // A member that refills its disk takes writes only as a stand-in (rule S2).
-        let writers = self.ids_up(|member| !self.is_full(member) && (sloppy || !self.is_refilling(member)));
+        let writers =
+            self.ids_up(|member| counts(member) && !self.is_full(member) && (sloppy || !self.is_refilling(member)));
         if readers.len() == all && writers.len() == all {
             return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(all)?));
         }
-        let readable = self.homes_among(&readers, n);
+        let readable = self.homes_among(&readers, n, set);
         let old_copies = *readable.iter().min()?;
         let new_copies = if sloppy {
             writers.len().min(n)
         } else {
-            self.homes_among(&writers, n).into_iter().min()?
+            self.homes_among(&writers, n, set).into_iter().min()?
         };
         let mut failures = Vec::new();
         if new_copies < w {
@@ -148,9 +180,9 @@ impl ClusterHealth<'_> {
         }
         let fewest = old_copies.min(new_copies);
         let which = if writers.len() == fewest { "New" } else { "Some" };
-        let up = self.members_up().count();
+        let up = self.ids_up(counts).len();
         let until = match all - up {
-            _ if readers.len().min(writers.len()) < up => "",
+            _ if readers.len().min(writers.len()) < up || self.layout.is_joint() => "",
             1 => " until it is back",
             _ => " until the nodes are back",
         };
@@ -166,12 +198,16 @@ impl ClusterHealth<'_> {
     }
 
     /// For each partition, how many of its `n` homes are among these members.
-    fn homes_among(&self, members: &BTreeSet<NodeId>, n: usize) -> Vec<usize> {
-        let count = |number: usize| {
-            let homes = self.layout.preference_list(Partition(number as u16)).take(n);
-            homes.filter(|home| members.contains(home)).count()
+    fn homes_among(&self, members: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> Vec<usize> {
+        let count = |partition: Partition| {
+            let is_meant = |home: &NodeId| members.contains(home);
+            if set.is_old {
+                self.layout.old_homes(partition, n as u8).filter(is_meant).count()
+            } else {
+                self.layout.preference_list(partition).take(n).filter(is_meant).count()
+            }
         };
-        (0..self.layout.partition_count()).map(count).collect()
+        self.layout.partitions().map(count).collect()
     }
 
     /// The hints for members that can take them again (`is_back`), or for those that cannot.

@@ -38,6 +38,7 @@ pub(crate) struct HealthFinding {
     pub(crate) kind: FindingKind,
     /// Whole sentences.
     pub(crate) text: String,
+    pub(crate) advice: String,
 }
 
 /// The summary lists findings in this order.
@@ -48,9 +49,11 @@ pub(crate) enum FindingKind {
     CertificateExpired,
     NodeDown,
     DiskFull,
+    ChangeStuck,
     Refilling,
     ClockOff,
     Maintenance,
+    Changing,
     CopiesMissing,
     CatchingUp,
     WritesWaiting,
@@ -64,15 +67,17 @@ pub(crate) enum FindingKind {
 }
 
 impl FindingKind {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::DataLoss,
         Self::Unavailable,
         Self::CertificateExpired,
         Self::NodeDown,
         Self::DiskFull,
+        Self::ChangeStuck,
         Self::Refilling,
         Self::ClockOff,
         Self::Maintenance,
+        Self::Changing,
         Self::CopiesMissing,
         Self::CatchingUp,
         Self::WritesWaiting,
@@ -85,8 +90,12 @@ impl FindingKind {
         Self::AllNodesNeeded,
     ];
 
-    pub(super) const fn says(self, text: String) -> HealthFinding {
-        HealthFinding { kind: self, text }
+    pub(super) fn says(self, text: String) -> HealthFinding {
+        HealthFinding {
+            kind: self,
+            text,
+            advice: self.advice().to_owned(),
+        }
     }
 
     /// The word in REST and in the metrics. Alerts depend on it.
@@ -97,6 +106,8 @@ impl FindingKind {
             Self::CertificateExpired => "certificate_expired",
             Self::NodeDown => "node_down",
             Self::DiskFull => "disk_full",
+            Self::ChangeStuck => "change_stuck",
+            Self::Changing => "changing",
             Self::Refilling => "refilling",
             Self::ClockOff => "clock_off",
             Self::Maintenance => "maintenance",
@@ -129,13 +140,14 @@ impl FindingKind {
             | Self::CertificateExpired
             | Self::NodeDown
             | Self::DiskFull
+            | Self::ChangeStuck
             | Self::Refilling
             | Self::ClockOff => HealthVerdict::Degraded,
             _ => HealthVerdict::Ok,
         }
     }
 
-    pub(crate) const fn advice(self) -> &'static str {
+    pub(super) const fn advice(self) -> &'static str {
         match self {
             Self::DataLoss => {
                 "start every node that may have a good copy and run `holdfast repair`; the log of the node \
@@ -149,6 +161,11 @@ impl FindingKind {
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
             Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
+            Self::ChangeStuck => {
+                "start the members that are down, and free space on full disks; else use `holdfast cluster cancel`, \
+                 or `holdfast cluster remove` for a dead member"
+            }
+            Self::Changing => "keep all nodes up; `holdfast cluster layout --wait` shows the progress",
             Self::Refilling => "keep the other nodes up until the data is copied back",
             Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
             Self::Maintenance => "start the node when its maintenance is over",

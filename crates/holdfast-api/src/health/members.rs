@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
+use holdfast_core::layout::MemberRole;
 use holdfast_core::member::state::MemberState;
 
-use super::wording::{bytes_text, counted, duration_text, join_names, progress_text};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::rest::why_name;
 use crate::serve::CertificateValidity;
 use crate::server::MemberStatus;
+use crate::wording::{bytes_text, counted, duration_text, join_names, progress_text};
 
 /// A member opens its front ends, which report, some seconds after it is up.
 const REPORTS_WITHIN_MS: u64 = 10_000;
@@ -17,10 +18,18 @@ const CERTIFICATE_WARNING_S: u64 = 14 * 86_400;
 
 impl ClusterHealth<'_> {
     pub(super) fn member_findings(&self) -> Vec<HealthFinding> {
-        let absent = self.view.members.iter().filter(|member| !member.up);
+        let absent = self
+            .view
+            .members
+            .iter()
+            .filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
         let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
         let mut findings = self.damage();
-        findings.extend((!down.is_empty()).then(|| FindingKind::NodeDown.says(self.down_members(&down))));
+        findings.extend((!down.is_empty()).then(|| HealthFinding {
+            kind: FindingKind::NodeDown,
+            text: self.down_members(&down),
+            advice: format!("{}. {}", FindingKind::NodeDown.advice(), self.replacement_advice(&down)),
+        }));
         for member in planned {
             findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));
         }

@@ -9,27 +9,29 @@
 mod copies;
 mod finding;
 mod members;
+mod moves;
 mod refill;
 mod report;
 #[cfg(test)]
 mod tests;
-mod wording;
 
 use std::collections::BTreeMap;
 
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::NodeId;
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::member::facts::Trust;
 use holdfast_core::repair::RepairReport;
 use holdfast_store::DiskBytes;
 
 use crate::serve::CertificateValidity;
 use crate::server::{ClusterView, MemberStatus};
+use crate::wording::join_names;
 pub(crate) use copies::all_nodes_needed;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel, HealthVerdict};
+pub(crate) use moves::{ChangePhase, ChangeProgress};
 pub(crate) use refill::RefillProgress;
-pub(crate) use report::{MemberReport, VERSION};
+pub(crate) use report::{MemberReport, MoveReport, VERSION};
 
 /// Everything that the judgement depends on.
 pub(crate) struct ClusterHealth<'a> {
@@ -49,6 +51,7 @@ pub(crate) struct HealthSummary {
     pub(crate) findings: Vec<HealthFinding>,
     pub(crate) sentence: String,
     pub(crate) members: BTreeMap<NodeId, MemberHealth>,
+    pub(crate) change: ChangeProgress,
 }
 
 /// What the judgement took to be true of a member.
@@ -58,6 +61,9 @@ pub(crate) struct MemberHealth {
     pub(crate) disk: Option<DiskBytes>,
     pub(crate) is_full: bool,
     pub(crate) refill: Option<RefillProgress>,
+    pub(crate) role: Option<MemberRole>,
+    pub(crate) stored_bytes: Option<u64>,
+    pub(crate) moves: Option<MoveReport>,
 }
 
 impl HealthSummary {
@@ -68,6 +74,7 @@ impl HealthSummary {
             sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
             findings,
             members: BTreeMap::new(),
+            change: ChangeProgress::default(),
         }
     }
 
@@ -103,12 +110,22 @@ impl ClusterHealth<'_> {
     pub(crate) fn judge(&self) -> HealthSummary {
         let mut findings = self.member_findings();
         findings.extend(self.copy_findings());
+        let (change, of_change) = self.change_progress();
+        findings.extend(of_change);
         let members = &self.view.members;
         let all_up = members.iter().all(|member| member.up).then(|| {
             let mut text = match members.len() {
                 1 => "The one node is up.".to_owned(),
                 count => format!("All {count} nodes up."),
             };
+            match self
+                .names_up(|member| self.layout.role(member.id) == Some(MemberRole::Spare))
+                .as_slice()
+            {
+                [] => {}
+                [one] => text.push_str(&format!(" {one} is a spare, and holds no objects.")),
+                many => text.push_str(&format!(" {} are spares, and hold no objects.", join_names(many))),
+            }
             let is_about_space =
                 |finding: &HealthFinding| matches!(finding.kind, FindingKind::DiskLow | FindingKind::SpaceHeld);
             if findings.iter().all(is_about_space) {
@@ -121,9 +138,17 @@ impl ClusterHealth<'_> {
             disk: self.disk(member),
             is_full: self.is_full(member),
             refill: self.refill_progress(member),
+            role: self.layout.role(member.id),
+            stored_bytes: self
+                .reports
+                .get(&member.id)
+                .filter(|_| member.up)
+                .and_then(|report| report.stored_bytes),
+            moves: self.move_report(member),
         };
         HealthSummary {
             members: members.iter().map(|member| (member.id, health(member))).collect(),
+            change,
             ..HealthSummary::new(findings, all_up)
         }
     }

@@ -10,9 +10,9 @@ use holdfast_core::registry::N_DEFAULT;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::wording::progress_text;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::server::MemberStatus;
+use crate::wording::progress_text;
 
 /// Estimated progress of a member that copies its data back
 #[derive(Clone, Copy, Serialize, ToSchema)]

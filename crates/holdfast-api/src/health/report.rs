@@ -18,7 +18,7 @@ pub(crate) struct MemberReport {
     pub(crate) disk_bytes: Option<(u64, u64)>,
     /// Whether it refuses new data.
     pub(crate) is_full: bool,
-    /// The size of its store. Measured only while some member refills its disk.
+    /// The size of its store. Measured only while some member refills its disk, and for a preview.
     pub(crate) stored_bytes: Option<u64>,
     /// The average growth of its store during that time.
     pub(crate) refill_bytes_per_s: u64,
@@ -34,4 +34,22 @@ pub(crate) struct MemberReport {
     pub(crate) hints: Vec<(u64, u64)>,
     /// The ids of the first few members with which it has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
+    pub(crate) moves: Option<MoveReport>,
+}
+
+/// How far a member's data have followed a layout.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MoveReport {
+    /// Era and epoch of that layout.
+    pub(crate) stamp: (u32, u64),
+    pub(crate) is_done: bool,
+    /// In a joint layout: partitions to copy, counted for each source. Else: bytes to send.
+    pub(crate) left: u64,
+    pub(crate) total: u64,
+    pub(crate) left_s: Option<u64>,
+    /// For how long it has moved nothing.
+    pub(crate) idle_s: u64,
+    /// The id of a member that holds it up.
+    pub(crate) waits_for: Option<u64>,
 }

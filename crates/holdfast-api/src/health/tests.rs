@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::{ActorId, NodeId, Tick};
-use holdfast_core::layout::{Layout, Member};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::member::state::MemberState;
 use holdfast_core::registry::system_settings;
@@ -12,7 +12,7 @@ use holdfast_core::repair::RepairReport;
 
 use super::HealthLevel::{Alarm, Good, Warning};
 use super::HealthVerdict::{DataLoss, Degraded, Ok};
-use super::{ClusterHealth, HealthLevel, HealthSummary, HealthVerdict, MemberReport};
+use super::{ClusterHealth, HealthLevel, HealthSummary, HealthVerdict, MemberReport, MoveReport};
 use crate::serve::CertificateValidity;
 use crate::server::{ClusterView, MemberStatus};
 
@@ -43,6 +43,7 @@ struct Story {
     buckets: Vec<(&'static str, BucketSettings)>,
     reports: BTreeMap<NodeId, MemberReport>,
     repair: RepairReport,
+    edit: Option<LayoutEdit>,
 }
 
 impl Story {
@@ -61,6 +62,7 @@ impl Story {
             buckets: Vec::new(),
             reports: (1..=nodes).map(|number| (NodeId(number), report.clone())).collect(),
             repair: RepairReport::default(),
+            edit: None,
         }
     }
 
@@ -101,9 +103,17 @@ impl Story {
             host: member.name.clone(),
             capacity_bytes: 1 << 40,
         });
+        let mut layout = Layout::new(members.collect(), 6);
+        if let Some(edit) = &self.edit {
+            let change = LayoutChange {
+                edits: vec![edit.clone()],
+                ..LayoutChange::default()
+            };
+            layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
+        }
         ClusterHealth {
             view: &self.view,
-            layout: &Layout::new(members.collect(), 6),
+            layout: &layout,
             buckets: &self.buckets,
             reports: &self.reports,
             repair: &self.repair,
@@ -127,6 +137,37 @@ impl Story {
         assert!(summary.sentence.contains(part), "{}", summary.sentence);
         assert_eq!((summary.level(), summary.verdict()), (level, verdict));
     }
+}
+
+#[test]
+fn copies_on_a_removed_member_are_missing() {
+    let mut story = Story::of(4).down(4, 60);
+    story.edit = Some(LayoutEdit::Remove(NodeId(4)));
+    story.mentions(
+        Warning,
+        Ok,
+        "copies the records. Some objects have 2 copies instead of 3.",
+    );
+}
+
+#[test]
+fn a_change_lasts_until_all_have_reported_its_end() {
+    let mut story = Story::of(3);
+    story.edit = Some(LayoutEdit::Tune(Default::default()));
+    let report = |epoch, is_done| {
+        Some(MoveReport {
+            stamp: (1, epoch),
+            is_done,
+            idle_s: 1_800,
+            ..MoveReport::default()
+        })
+    };
+    (1..=3).for_each(|number| story.report(number).moves = report(2, true));
+    story.says(Good, Ok, WELL);
+    story.report(3).moves = report(1, true);
+    story.mentions(Warning, Ok, "Waiting for node-3");
+    story.report(3).moves = report(2, false);
+    story.mentions(Warning, Degraded, "no progress for 30 min");
 }
 
 #[test]

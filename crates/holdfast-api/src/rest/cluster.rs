@@ -17,6 +17,7 @@ use super::json::{Node, NodeNames, SortedJson, Success, one_of, time};
 use super::problem_responses::NoSuchMember;
 use super::{App, By, RestState};
 use crate::health::{FindingKind, HealthLevel, HealthSummary, HealthVerdict, MemberHealth, RefillProgress};
+use crate::layout_change::role_name;
 use crate::operations::{Backend, Caller};
 use crate::problem::{ApiResult, Problem};
 use crate::server::{ClusterView, MemberStatus};
@@ -67,7 +68,7 @@ struct FindingJson {
     #[schema(schema_with = levels)]
     level: &'static str,
     message: String,
-    what_to_do: &'static str,
+    what_to_do: String,
 }
 
 /// A member as seen by the node asked
@@ -77,6 +78,8 @@ struct Member {
     name: String,
     /// Failure zone. Replicas are placed in different zones
     zone: String,
+    /// `serving`, `spare`, `leaving` or `gone`. Null at a gateway
+    role: Option<&'static str>,
     /// Its address for other nodes
     #[schema(example = "10.0.0.1:9002")]
     address: String,
@@ -231,7 +234,7 @@ fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -
         kind: finding.kind.name(),
         level: finding.kind.level().name(),
         message: finding.text.clone(),
-        what_to_do: finding.kind.advice(),
+        what_to_do: finding.advice.clone(),
     });
     let unknown = MemberHealth::default();
     Cluster {
@@ -281,6 +284,7 @@ fn member_json(member: &MemberStatus, health: &MemberHealth, view: &ClusterView,
         id: member.id.to_string(),
         name: member.name.clone(),
         zone: member.zone.clone(),
+        role: health.role.map(role_name),
         address: member.address.clone(),
         s3: member.s3.clone(),
         rest: member.rest.clone(),

@@ -25,7 +25,7 @@ pub(super) struct Layout {
     partition_bits: u8,
     /// All members, sorted by id
     members: Vec<LayoutMember>,
-    /// For each partition, the first four members of its preference list, as indexes into `members`
+    /// For each partition, the first four serving members of its list, as indexes into `members`
     lists: Vec<Vec<u16>>,
 }
 
@@ -56,9 +56,13 @@ struct LayoutMember {
     )
 )]
 pub(super) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
-    let ring = PreferenceLists::of(&app.backend.require_node("layout")?.layout());
+    let layout = app.backend.require_node("layout")?.layout();
+    let ring = PreferenceLists::of(&layout);
     let view = app.backend.server.view();
-    let tag = format!("{}-{}", view.cluster, ring.epoch);
+    let tag = match layout.era() {
+        1 => format!("{}-{}", view.cluster, ring.epoch),
+        era => format!("{}-{era}-{}", view.cluster, ring.epoch),
+    };
     let cached: [(HeaderName, HeaderValue); 2] = [
         (ETAG, ascii(&format!("\"{tag}\""))),
         (CACHE_CONTROL, HeaderValue::from_static("no-cache")),

@@ -47,7 +47,7 @@ pub(super) struct KeyLocation {
     partition: u16,
     /// The first this many nodes of the preference list store the key
     homes: u8,
-    /// All members, preferred first
+    /// The homes, then the members that can stand in
     preference_list: Vec<Node>,
 }
 

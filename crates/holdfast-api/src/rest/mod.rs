@@ -21,6 +21,7 @@ mod json;
 mod key_rights;
 mod keys;
 mod layout;
+mod layout_change;
 mod limited_keys;
 mod list;
 mod locate;
@@ -326,6 +327,9 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(events::follow))
         .routes(routes!(stream::follow))
         .routes(routes!(layout::read))
+        .routes(routes!(layout_change::status))
+        .routes(routes!(layout_change::preview))
+        .routes(routes!(layout_change::apply))
         .routes(routes!(stats::read))
         .routes(routes!(cluster::begin_maintenance, cluster::end_maintenance))
         .routes(routes!(repair::report, repair::begin))

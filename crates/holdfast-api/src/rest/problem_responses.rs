@@ -73,6 +73,10 @@ groups! {
     AnyConflict {
         409 "The current state does not allow this",
     }
+    /// The members cannot choose a layout.
+    NoVote {
+        503 "No majority can vote, or a node needs an upgrade. `state_changed` says whether the change may still be made",
+    }
     /// The cluster could not complete a read.
     ReadFaults {
         500 "All replicas that can be reached are damaged",

@@ -161,7 +161,10 @@ impl PreferenceLists {
         let index = |id: NodeId| members.binary_search(&id).unwrap_or_default() as u16;
         let lists = (0..layout.partition_count()).map(|partition| {
             let list = layout.preference_list(Partition(partition as u16));
-            list.take(PREFERENCE_LIST_LEN).map(index).collect()
+            list.filter(|node| layout.is_serving(*node))
+                .take(PREFERENCE_LIST_LEN)
+                .map(index)
+                .collect()
         });
         Self {
             epoch: layout.epoch(),

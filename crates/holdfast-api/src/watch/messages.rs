@@ -37,6 +37,8 @@ pub(super) enum WatchMessage {
     SignedOut(String),
     /// The sender asks for the receiver's report.
     ReportWanted,
+    /// The same, with the size of its store. An older release takes it for `ReportWanted`.
+    SizeWanted,
     /// The sender's report about itself.
     Report(MemberReport),
 }
@@ -45,6 +47,7 @@ impl WatchMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
         let value = match self {
             Self::ReportWanted => json!({ "report_wanted": true }),
+            Self::SizeWanted => json!({ "report_wanted": true, "size_wanted": true }),
             Self::Report(report) => json!({ "report": report }),
             Self::Watching => json!({ "watching": true }),
             Self::Stats(stats) => json!({ "stats": stats }),
@@ -71,6 +74,9 @@ impl WatchMessage {
         }
         if let Some(event @ Value::Object(_)) = take("happened") {
             return Some(Self::Happened(event));
+        }
+        if take("size_wanted").is_some() {
+            return Some(Self::SizeWanted);
         }
         if take("report_wanted").is_some() {
             return Some(Self::ReportWanted);
@@ -157,6 +163,7 @@ mod tests {
         for message in [
             WatchMessage::Watching,
             WatchMessage::ReportWanted,
+            WatchMessage::SizeWanted,
             WatchMessage::Report(super::MemberReport::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),

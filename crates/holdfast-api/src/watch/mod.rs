@@ -9,6 +9,7 @@
 
 mod event_history;
 mod messages;
+mod move_meter;
 mod reports;
 mod stats;
 mod task;

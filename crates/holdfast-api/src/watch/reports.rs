@@ -11,6 +11,7 @@ use holdfast_core::member::facts::Trust;
 
 use super::WatchState;
 use super::messages::WatchMessage;
+use super::move_meter::MoveMeter;
 use super::stats::most_owed;
 use crate::clock::now_ms;
 use crate::health::{ClusterHealth, HealthSummary, MemberReport, VERSION};
@@ -21,6 +22,8 @@ use crate::server::{ClusterView, MemberStatus, NodeControl};
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long a reader waits for members that are up and do not answer.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
+/// After a preview has asked, reports have the size of the store for this long.
+const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
 /// A report must fit into one datagram.
 const NOT_CAUGHT_UP_MAX: usize = 8;
 
@@ -30,6 +33,8 @@ pub(super) struct MemberReports {
     received: BTreeMap<NodeId, (Instant, MemberReport)>,
     /// The first and the latest size of this node's store during a refill, each with its time.
     store_sizes: Option<[(Instant, u64); 2]>,
+    size_wanted_at: Option<Instant>,
+    moves: MoveMeter,
 }
 
 impl WatchState {
@@ -104,6 +109,18 @@ impl WatchState {
         })
     }
 
+    /// Asks all members for reports with the sizes of their stores.
+    pub(crate) fn ask_for_sizes(&self) {
+        let (members, now) = (&mut self.reports().members, Some(Instant::now()));
+        (members.asked_at, members.size_wanted_at) = (now, now);
+        self.send_datagram(None, &WatchMessage::SizeWanted.encode());
+    }
+
+    pub(super) fn send_size(&self, to: NodeId) {
+        self.reports().members.size_wanted_at = Some(Instant::now());
+        self.send_report(Some(to));
+    }
+
     /// Sends this node's report to one member, or to all.
     pub(super) fn send_report(&self, to: Option<NodeId>) {
         if let Some(node) = self.backend.server.node() {
@@ -121,9 +138,13 @@ impl WatchState {
         let own = view.members.iter().find(|member| member.id == view.node);
         let (stored_bytes, refill_bytes_per_s) = self.store_growth(node, view).unzip();
         let scrub = view.checked.scrub;
+        // The layout is read first, so that the end of one change never counts for the next.
+        let (layout, progress) = (node.layout(), node.move_progress());
+        let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
+            moves: Some(moves),
             disk_bytes: node
                 .disk()
                 .and_then(|disk| disk.disk_bytes())
@@ -147,14 +168,20 @@ impl WatchState {
     }
 
     /// The size of this node's store and its growth per second. Measuring looks at every segment
-    /// file, so it is done only while some member refills its disk.
+    /// file, so it is done only for a preview, and while some member refills its disk.
     fn store_growth(&self, node: &dyn NodeControl, view: &ClusterView) -> Option<(u64, u64)> {
+        let is_wanted = self
+            .reports()
+            .members
+            .size_wanted_at
+            .is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR);
         let sizes = &mut self.reports().members.store_sizes;
         let known = sizes.take();
-        if !view
-            .members
-            .iter()
-            .any(|member| member.up && view.trust_of(member) == Some(Trust::Filling))
+        if !is_wanted
+            && !view
+                .members
+                .iter()
+                .any(|member| member.up && view.trust_of(member) == Some(Trust::Filling))
         {
             return None;
         }

@@ -159,6 +159,7 @@ impl WatchTask {
             Some(WatchMessage::Happened(event)) => self.state.publish(frame("happened", &event)),
             Some(WatchMessage::SignedOut(session)) => self.sessions.end(&session, now_ms()),
             Some(WatchMessage::ReportWanted) => self.state.send_report(Some(from)),
+            Some(WatchMessage::SizeWanted) => self.state.send_size(from),
             Some(WatchMessage::Report(report)) => self.state.receive_report(from, report),
             None => {}
         }
@@ -211,7 +212,7 @@ impl WatchTask {
             self.state.send_datagram(None, &WatchMessage::Watching.encode());
         }
         // The answers arrive before the next view.
-        if is_listened_to && self.ticks % STATS_EVERY == STATS_EVERY - 1 {
+        if is_listened_to && (self.ticks == 0 || self.ticks % STATS_EVERY == STATS_EVERY - 1) {
             self.state.ask_for_reports();
         }
         let is_due = self.ticks.is_multiple_of(STATS_EVERY);

@@ -132,11 +132,15 @@ impl RunningNode {
         let place = Place::of_object(settings, &object, layout.partition_bits());
         let position = shard_position(settings.id, place.shard, settings.shards);
         let partition = partition_of(position, layout.partition_bits());
+        let mut preference_list: Vec<_> = layout.preference_list(partition).collect();
+        // In a joint layout the old homes are homes, too. Only serving members stand in.
+        preference_list.retain(|node| layout.is_serving(*node) || layout.is_home(*node, partition, settings.n));
+        preference_list.sort_by_key(|node| !layout.is_home(*node, partition, settings.n));
         Location {
             position,
             partition,
-            preference_list: layout.preference_list(partition).collect(),
-            homes: layout.homes_count(settings.n) as u8,
+            preference_list,
+            homes: layout.homes(partition, settings.n).count() as u8,
         }
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! **Weak**: `--public` reads the policy and then writes it. A policy set in between is replaced.
 
-use std::io::{IsTerminal, Write, stderr, stdin};
+use std::io::{Write, stderr};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -15,6 +15,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::client::bucket::bucket_name;
+use crate::client::confirm::confirm;
 use crate::client::connection::RestArgs;
 use crate::client::policy_file::{self, indented};
 use crate::client::print::Printer;
@@ -103,26 +104,14 @@ async fn set(rest: &RestClient, args: &BucketPolicyArgs, policy: &str, opened: &
     };
     let mut outcome = put(args.yes).await?;
     if outcome.as_ref().is_err_and(|refused| refused.code == "would_be_public") {
-        confirm(&format!(
-            "this makes hf://{} public: anybody who reaches the cluster needs no key to {opened}",
-            args.bucket
-        ))?;
+        confirm(
+            &format!(
+                "this makes hf://{} public: anybody who reaches the cluster needs no key to {opened}",
+                args.bucket
+            ),
+            "to show one object for a while, use `holdfast share`",
+        )?;
         outcome = put(true).await?;
     }
     outcome.map_err(|refused| refused.failure)
-}
-
-fn confirm(warning: &str) -> Result<(), Failure> {
-    if !stdin().is_terminal() || !stderr().is_terminal() {
-        return Err(Failure::usage(warning, "add --yes if you mean that"));
-    }
-    let _ = write!(stderr(), "warning: {warning}\nType yes to go on: ");
-    let mut answer = String::new();
-    if stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes") {
-        return Ok(());
-    }
-    Err(Failure::new(
-        "the answer was not yes",
-        "to show one object for a while, use `holdfast share`",
-    ))
 }

@@ -6,12 +6,13 @@ use serde_json::{Value, json};
 use crate::byte_size::show_bytes;
 use crate::client::connection::RestArgs;
 use crate::client::free_space;
+use crate::client::layout::{self, LayoutCommand};
 use crate::client::print::{Printer, escape_control, table};
 use crate::client::rest::{RestClient, list, number, text};
 use crate::client::uri::HfUri;
 use crate::failure::{Exit, Failure};
 
-/// Show the members and the state of the cluster
+/// Show the state of the cluster, and change its members
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
     /// List all members with state, version, zone, disk usage, addresses, and the writes that
@@ -38,6 +39,8 @@ pub enum ClusterCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    #[command(flatten)]
+    Layout(LayoutCommand),
     /// Put a node in maintenance, so that nobody is alerted while it is down
     Maintenance {
         /// Name or id of the node
@@ -69,6 +72,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::Status { rest } => status(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
+        ClusterCommand::Layout(command) => layout::run(command, json).await,
         ClusterCommand::Maintenance { node, off, rest } => maintenance(&rest, &node, !off, json).await,
     }
 }
@@ -179,7 +183,7 @@ fn source_line(answer: &Value, seen_from: &str) -> String {
             format!("As seen from {seen_from}, with which the others registered when the cluster was founded.")
         }
         Some(with) => format!(
-            "As seen from {seen_from}, which registered with {} at {} when the cluster was founded.",
+            "As seen from {seen_from}, which registered with {} at {} when it joined.",
             text(with, "name").unwrap_or("?"),
             text(with, "address").unwrap_or("?")
         ),
@@ -240,6 +244,9 @@ fn state(member: &Value) -> String {
     };
     let notes = [
         Some(state.to_owned()),
+        text(member, "role")
+            .filter(|role| *role != "serving")
+            .map(str::to_owned),
         is_in_maintenance(member).then(|| "maintenance".to_owned()),
         (member["disk_full"] == true).then(|| "disk full".to_owned()),
         member["refill"]["percent"]

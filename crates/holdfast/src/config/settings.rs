@@ -68,7 +68,7 @@ pub struct NodeSettings {
     pub name: Option<String>,
     /// Zone of this node. Copies are spread over zones first [default: default]
     ///
-    /// Settled when the node joins its cluster.
+    /// Once the node has joined, use `holdfast cluster set`.
     #[arg(long, env = "HOLDFAST_ZONE", value_name = "ZONE", help_heading = "Cluster")]
     pub zone: Option<String>,
     /// Machine that this node runs on. Copies are spread over hosts second [default: the host name]
@@ -79,7 +79,7 @@ pub struct NodeSettings {
     /// The capacity of this node, for example 2TB. Nodes get data in proportion to it
     /// [default: the size of the disk]
     ///
-    /// Settled when the node joins its cluster.
+    /// Once the node has joined, use `holdfast cluster set`.
     #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "Cluster")]
     pub capacity: Option<ByteSize>,
 

@@ -15,7 +15,7 @@ export async function show(main, { query, signal }) {
   const focused = h("p", { class: "dim small", "aria-live": "polite" });
   const drawn = ring(layout, { onFocus: (one) => {
     focused.textContent = one
-      ? `${one.name}${one.zone ? ` in ${one.zone}` : ""} is a home of ${percent(one.share * Math.min(3, layout.members.length))} of the partitions. Bright: it is their first home.`
+      ? `${one.name}${one.zone ? ` in ${one.zone}` : ""} is a home of ${percent(one.share * Math.min(3, layout.lists[0].length))} of the partitions. Bright: it is their first home.`
       : "";
   } });
   const asTable = h("div", { class: "sheet" });
@@ -49,6 +49,7 @@ export async function show(main, { query, signal }) {
   const names = new Map(layout.members.map((one, index) => [index, one.name]));
   const update = () => {
     if (!live.view) return;
+    if (live.view.epoch > layout.epoch) return go(location.href, { replace: true });
     drawn.update(live.view);
     put(asTable, tableOf(layout));
   };

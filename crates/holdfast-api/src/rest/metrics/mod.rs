@@ -2,6 +2,7 @@
 //!
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
+mod layout;
 mod orphans;
 mod page;
 mod process;
@@ -57,6 +58,7 @@ pub(super) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
     if let Some(node) = app.backend.server.node() {
         write_rounds(&mut page, node.rounds());
+        layout::write(&mut page, node);
         app.orphans.write(&mut page, node);
     }
     process::write(&mut page);

@@ -1,7 +1,7 @@
 //! Numbers, durations and lists of names, as they stand in a sentence.
 
 /// Formats a duration in a single unit.
-pub(super) fn duration_text(ms: u64) -> String {
+pub(crate) fn duration_text(ms: u64) -> String {
     let seconds = ms / 1_000;
     match seconds {
         0..90 => format!("{seconds} s"),
@@ -11,7 +11,7 @@ pub(super) fn duration_text(ms: u64) -> String {
     }
 }
 
-pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
+pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", with_separators(count), if count == 1 { one } else { many })
 }
 
@@ -32,7 +32,7 @@ fn with_separators(count: u64) -> String {
 const LISTED_MAX: usize = 4;
 
 /// `a`, `a and b`, `a, b, c and d`, `a, b, c and 7 others`.
-pub(super) fn join_names(names: &[&str]) -> String {
+pub(crate) fn join_names(names: &[&str]) -> String {
     let mut names = names.to_vec();
     names.sort_unstable();
     match names.as_slice() {
@@ -47,7 +47,7 @@ pub(super) fn join_names(names: &[&str]) -> String {
 }
 
 /// Formats a size with one decimal.
-pub(super) fn bytes_text(bytes: u64) -> String {
+pub(crate) fn bytes_text(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     match bytes.max(1).ilog(1024) {
         0 => format!("{bytes} B"),
@@ -59,7 +59,7 @@ pub(super) fn bytes_text(bytes: u64) -> String {
     }
 }
 
-pub(super) fn progress_text(percent: u64, left_s: Option<u64>) -> String {
+pub(crate) fn progress_text(percent: u64, left_s: Option<u64>) -> String {
     match left_s {
         Some(left_s) => format!(
             "{percent} % done, about {} left",

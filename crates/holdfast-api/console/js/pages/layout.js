@@ -1,0 +1,110 @@
+// The members and their shares. Changes are staged here, previewed by the node, and applied together.
+
+import { get, send } from "../api.js";
+import { command, confirm, field, h, put, s, state, table } from "../dom.js";
+import { bytes } from "../format.js";
+import { on } from "../live.js";
+import { problemSheet, say } from "../notice.js";
+
+export async function show(main, { signal }) {
+  const read = () => get("/v1/layout/status", {}, signal);
+  const [progress, list, plan] = [0, 1, 2].map(() => h("section", { class: "sheet" }));
+  const staged = new Map();
+  let now = await read();
+  let [drawn, turn] = ["", 0];
+
+  function draw() {
+    const { phase, sentence, percent, stuck } = now.progress;
+    put(told, h("h2", {}, sentence), phase !== "idle" && h("progress", { max: 100, value: percent || 0, "aria-label": "Progress" }),
+      stuck && h("p", {}, stuck.replaceAll("`", "")), h("p", { class: "dim" }, now.settings));
+    cancel.hidden = phase !== "filling";
+    // Drawing the table again would close an open menu.
+    const key = now.stamp + now.members.map((one) => one.up);
+    if (key === drawn) return;
+    drawn = key;
+    put(list, members("Members", now.members, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]),
+      h("p", { class: "dim" }, "A new node joins with a token, and appears here as a spare."), command("holdfast cluster token"));
+    if (staged.size) stage();
+  }
+
+  function menu({ id, name, role, up, zone, capacity_bytes }) {
+    const spares = now.members.filter((one) => role === "serving" && one.role === "spare" && one.up);
+    const choices = [
+      ["Keep"],
+      up && /spare|leaving/.test(role) && ["Add", "add", id],
+      up && /serving|spare/.test(role) && ["Drain", "drain", id],
+      !up && role !== "gone" && ["Remove", "remove", id],
+      ...spares.map((one) => [`Replace by ${one.name}`, "replace", { old: id, new: one.id }]),
+      ["Zone or capacity", "set", { member: id }],
+    ].filter(Boolean);
+    const kept = choices.findIndex(([title]) => title === staged.get(id)?.[0]);
+    if (kept < 0) staged.delete(id);
+    else choices[kept] = staged.get(id);
+    const set = choices.at(-1)[2];
+    const input = (label, value, take, type) => field(label, h("input", { value, type, on: { change: ({ target }) => { take(target.value); stage(); } } }));
+    const more = h("div", { hidden: staged.get(id)?.[1] !== "set" }, input("Zone", set.zone ?? zone, (text) => { set.zone = text; }),
+      input("GiB", Math.round((set.capacity_bytes ?? capacity_bytes) / 2 ** 30), (text) => { set.capacity_bytes = Math.round(text * 2 ** 30); }, "number"));
+    return [h("select", { "aria-label": `Change ${name}`, on: { change: ({ target }) => {
+      const choice = choices[target.selectedIndex];
+      staged.set(id, choice);
+      more.hidden = choice[1] !== "set";
+      stage();
+    } } }, choices.map(([title], at) => h("option", { selected: at === kept }, title))), more];
+  }
+
+  async function stage(wanted) {
+    const own = ++turn;
+    if (!wanted) for (const { id } of now.members) {
+      const [, verb, what] = staged.get(id) || [];
+      if (verb) ((wanted ??= {})[verb] ??= []).push(what);
+    }
+    put(plan).hidden = !wanted;
+    const shown = wanted && await send("POST", "/v1/layout/preview", wanted).then(previewed, problemSheet);
+    if (own === turn) put(plan, h("h2", {}, "Preview"), shown);
+  }
+
+  function previewed({ change, preview }) {
+    const act = async () => {
+      try {
+        await send("POST", "/v1/layout/apply", change);
+        say("The change has begun.");
+        staged.clear();
+        drawn = "";
+        stage();
+        refresh();
+      } catch (problem) {
+        put(plan, problemSheet(problem, () => stage()));
+      }
+    };
+    const ask = () => {
+      plan.querySelector("form")?.remove();
+      plan.append(confirm({ question: "Change the cluster as shown?", word: "apply", button: "Apply", refuse: "Not now", act }));
+    };
+    return [members("After the change", preview.members, [["Sends", "num"], ["Receives", "num"], ["Free then", "num optional"]],
+      (one) => [one.sends_bytes, one.receives_bytes, one.free_bytes].map((size) => bytes(size || null))),
+    h("ul", {}, preview.summary.map((line) => h("li", {}, line))), preview.warnings.map((line) => h("p", { class: "problem" }, line)),
+    h("button", { class: "main", on: { click: ask } }, "Apply…")];
+  }
+
+  // The frame tells when the node does not answer.
+  const refresh = () => read().then((status) => { now = status; draw(); }, () => {});
+  const told = h("div", { class: "stack" });
+  const cancel = h("button", { on: { click: () => stage({ cancel: true }) } }, "Cancel the change…");
+  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, plan);
+  stage();
+  draw();
+  on("view", refresh, signal);
+}
+
+/** Each bar shows what a member keeps, and in another colour what it gains or gives away. */
+function members(caption, all, columns, cells) {
+  const most = Math.max(...all.flatMap((one) => [one.share, one.share_before]));
+  const bar = (part, colour) => s("rect", { width: `${100 * part / most}%`, height: 12, rx: 2, fill: `var(--${colour})` });
+  return table(caption, [["Member"], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Holds a copy of"], ...columns], all.map((one) => {
+    const both = [one.share_before, one.share];
+    return [one.name, one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
+      [...new Set(both.map((part) => `${Math.round(part * 100)} %`))].join(" → "),
+      s("svg", { width: "100%", height: 12, "aria-hidden": "true" }, bar(most, "sunk"),
+        bar(Math.max(...both), both[1] > both[0] ? "water" : "amber"), bar(Math.min(...both), "kelp"))), ...cells(one)];
+  }));
+}

@@ -1,0 +1,348 @@
+//! What a change would do: what moves, how long that takes, and which failures the cluster survives.
+//!
+//! **Weak**: bytes are estimated from the sizes of the stores, as if all partitions were equally full
+//! and all buckets had the largest N. Stores also hold deleted data that are not freed yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::bucket::BucketSettings;
+use holdfast_core::ids::NodeId;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole, QuorumsInUse};
+use holdfast_store::DiskBytes;
+use http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::tolerance::FailureTolerance;
+use super::{largest_n, member_names, partition_counts, role_name, settings_text};
+use crate::health::MemberHealth;
+use crate::problem::{ApiResult, Problem};
+use crate::wording::{bytes_text, counted, duration_text};
+
+/// A machine may need this long to restart.
+const RESTART_MS: u64 = 600_000;
+
+/// Everything that a preview depends on.
+pub(crate) struct PlannedChange<'a> {
+    pub(crate) before: &'a Layout,
+    pub(crate) change: &'a LayoutChange,
+    pub(crate) next: &'a Layout,
+    pub(crate) buckets: &'a [BucketSettings],
+    pub(crate) quorums: &'a QuorumsInUse,
+    pub(crate) up: &'a BTreeSet<NodeId>,
+    pub(crate) members: &'a BTreeMap<NodeId, MemberHealth>,
+    /// Whether an earlier change is still moving data.
+    pub(crate) is_moving: bool,
+}
+
+/// What a change would do. Bytes and times are estimates
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ChangePreview {
+    /// The figures in sentences
+    summary: Vec<String>,
+    warnings: Vec<String>,
+    members: Vec<PreviewedMember>,
+    moves: Vec<PlannedMove>,
+    /// The sum of the moves
+    bytes: u64,
+    /// What the throttle allows at best. Null without a throttle
+    duration_s: Option<u64>,
+    /// The largest ratio of a member's share to its part of all capacity. 1 is even
+    balance: f64,
+    /// Null if requests fail without a further failure
+    tolerates_meanwhile: Option<FailureTolerance>,
+    tolerates_afterwards: Option<FailureTolerance>,
+    /// Partitions that may lose acknowledged writes
+    partitions_at_risk: Vec<u16>,
+}
+
+/// A member after the change
+#[derive(Serialize, ToSchema)]
+struct PreviewedMember {
+    id: String,
+    name: String,
+    /// `serving`, `spare`, `leaving` or `gone`
+    role: &'static str,
+    zone: String,
+    capacity_bytes: u64,
+    /// Whether its role, zone or capacity changes
+    edited: bool,
+    /// The part of all partitions of which it has a copy now
+    share_before: f64,
+    share: f64,
+    sends_bytes: u64,
+    receives_bytes: u64,
+    /// Free space on its disk when it has received all and dropped nothing. Null if unknown
+    free_bytes: Option<u64>,
+    /// Whether its disk has room for what it receives
+    fits: bool,
+}
+
+/// What one member sends to another
+#[derive(Serialize, ToSchema)]
+struct PlannedMove {
+    from: String,
+    to: String,
+    partitions: u64,
+    bytes: u64,
+}
+
+impl PlannedChange<'_> {
+    pub(crate) fn preview(&self) -> ChangePreview {
+        let n = largest_n(self.buckets);
+        let [before, after] = [self.before, self.next].map(|layout| partition_counts(layout, n));
+        let partition_bytes = self.partition_bytes(&before);
+        let (mut moves, mut traffic) = (Vec::new(), BTreeMap::<NodeId, [u64; 2]>::new());
+        for ((from, to), partitions) in self.moved_partitions(n) {
+            let bytes = partitions * partition_bytes.unwrap_or(0);
+            traffic.entry(from).or_default()[0] += bytes;
+            traffic.entry(to).or_default()[1] += bytes;
+            let [from, to] = [from, to].map(|node| member_names(self.before, [node]));
+            moves.push(PlannedMove {
+                from,
+                to,
+                partitions,
+                bytes,
+            });
+        }
+        let describe = |member: &Member| {
+            let counts = [
+                before[&member.id][0],
+                after.get(&member.id).map_or(0, |counts| counts[1]),
+            ];
+            self.member(member, counts, traffic.get(&member.id).copied().unwrap_or_default())
+        };
+        let mut members: Vec<_> = self.before.members().iter().map(describe).collect();
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        let busiest = members.iter().map(|member| member.sends_bytes).max().unwrap_or(0);
+        let [tolerates_meanwhile, tolerates_afterwards] = FailureTolerance::of(self.next, self.buckets, self.up);
+        let mut preview = ChangePreview {
+            summary: Vec::new(),
+            warnings: Vec::new(),
+            bytes: moves.iter().map(|planned| planned.bytes).sum(),
+            duration_s: busiest.checked_div(self.next.settings().move_bytes_per_s),
+            balance: self.balance(&after),
+            members,
+            moves,
+            tolerates_meanwhile,
+            tolerates_afterwards,
+            partitions_at_risk: self
+                .before
+                .at_risk(&self.removed(), self.quorums)
+                .iter()
+                .map(|partition| partition.0)
+                .collect(),
+        };
+        preview.summary = self.summary(&preview, partition_bytes.is_some());
+        preview.warnings = [self.removal_warnings(&preview), self.warnings(&preview)].concat();
+        preview
+    }
+
+    fn partition_bytes(&self, counts: &BTreeMap<NodeId, [u64; 2]>) -> Option<u64> {
+        let (mut bytes, mut partitions) = (0_u64, 0_u64);
+        for (node, [count, _]) in counts
+            .iter()
+            .filter(|(node, _)| self.before.role(**node) != Some(MemberRole::Spare))
+        {
+            if let Some(MemberHealth {
+                stored_bytes: Some(stored),
+                refill: None,
+                ..
+            }) = self.members.get(node)
+            {
+                bytes += stored;
+                partitions += count;
+            }
+        }
+        bytes.checked_div(partitions)
+    }
+
+    /// By sender and receiver. The first home that holds a chunk sends it (rule L5).
+    fn moved_partitions(&self, n: u8) -> BTreeMap<(NodeId, NodeId), u64> {
+        let mut moved = BTreeMap::new();
+        for partition in self.before.partitions() {
+            let old: Vec<NodeId> = self.before.old_homes(partition, n).collect();
+            let new = self.next.new_homes(partition, n);
+            let Some(from) = new
+                .iter()
+                .chain(&old)
+                .find(|home| old.contains(home) && self.up.contains(*home))
+            else {
+                continue;
+            };
+            for to in new.iter().filter(|home| !old.contains(home)) {
+                *moved.entry((*from, *to)).or_default() += 1;
+            }
+        }
+        moved
+    }
+
+    fn member(&self, old: &Member, counts: [u64; 2], [sends_bytes, receives_bytes]: [u64; 2]) -> PreviewedMember {
+        let (new, role) = (self.next.member(old.id).unwrap_or(old), self.next.role(old.id));
+        let disk = self.members.get(&old.id).and_then(|health| health.disk);
+        let disk = disk.map(|disk| DiskBytes {
+            used: disk.used + receives_bytes,
+            ..disk
+        });
+        let [share_before, share] = counts.map(|count| count as f64 / self.next.partition_count() as f64);
+        PreviewedMember {
+            id: old.id.to_string(),
+            name: old.name.clone(),
+            role: role_name(role.unwrap_or(MemberRole::Gone)),
+            zone: new.zone.clone(),
+            capacity_bytes: new.capacity_bytes,
+            edited: new != old || role != self.before.role(old.id),
+            share_before,
+            share,
+            sends_bytes,
+            receives_bytes,
+            free_bytes: disk.map(DiskBytes::free),
+            fits: receives_bytes == 0 || !disk.is_some_and(DiskBytes::has_only_reserve),
+        }
+    }
+
+    fn balance(&self, counts: &BTreeMap<NodeId, [u64; 2]>) -> f64 {
+        let capacity = |member: &Member| member.capacity_bytes.max(1) as f64;
+        let held = |member: &Member| counts[&member.id][1] as f64;
+        let even = self.next.serving().map(held).sum::<f64>() / self.next.serving().map(capacity).sum::<f64>();
+        self.next
+            .serving()
+            .map(|member| held(member) / capacity(member) / even)
+            .fold(1.0, f64::max)
+    }
+
+    fn removed(&self) -> Vec<NodeId> {
+        let members = self.before.members().iter().map(|member| member.id);
+        members
+            .filter(|node| matches!(self.next.role(*node), None | Some(MemberRole::Gone)))
+            .collect()
+    }
+
+    fn summary(&self, preview: &ChangePreview, is_size_known: bool) -> Vec<String> {
+        let is_setting = |edit: &LayoutEdit| matches!(edit, LayoutEdit::Tune(_));
+        let mut lines = Vec::from_iter(
+            self.change
+                .edits
+                .iter()
+                .any(is_setting)
+                .then(|| settings_text(self.next.settings())),
+        );
+        if self.change.edits.iter().all(is_setting) {
+            return lines;
+        }
+        let bytes = bytes_text(preview.bytes);
+        lines.push(match preview.duration_s {
+            _ if preview.moves.is_empty() => "No member gets new data.".to_owned(),
+            _ if !is_size_known => "How much will move is unknown: no member has told the size of its data.".to_owned(),
+            None => format!("About {bytes} will move, without a throttle."),
+            Some(seconds) => format!(
+                "About {bytes} will move. That takes at least {} at {}/s for each member.",
+                duration_text(seconds.max(1).saturating_mul(1_000)),
+                bytes_text(self.next.settings().move_bytes_per_s)
+            ),
+        });
+        lines.push(format!(
+            "The fullest member will hold {:.2} times its share by capacity.",
+            preview.balance
+        ));
+        lines.push(format!(
+            "Meanwhile {}.",
+            FailureTolerance::text(preview.tolerates_meanwhile)
+        ));
+        lines.push(format!(
+            "Afterwards {}.",
+            FailureTolerance::text(preview.tolerates_afterwards)
+        ));
+        lines
+    }
+
+    fn removal_warnings(&self, preview: &ChangePreview) -> Vec<String> {
+        let (removed, mut warnings) = (member_names(self.before, self.removed()), Vec::new());
+        if self.change.force.is_some() {
+            warnings.push(format!(
+                "No majority votes on this. {removed} must stay off for ever: machines that are only cut off would go \
+                 on as a second cluster, and its writes would be lost."
+            ));
+        }
+        if !preview.partitions_at_risk.is_empty() {
+            warnings.push(format!(
+                "Acknowledged writes may be lost, and deleted objects may return, in {} of {} partitions.",
+                preview.partitions_at_risk.len(),
+                self.before.partition_count()
+            ));
+        }
+        if !removed.is_empty() {
+            warnings.push(format!(
+                "The data on {removed} will never be read again. A removed node can only return empty."
+            ));
+        }
+        warnings
+    }
+
+    fn warnings(&self, preview: &ChangePreview) -> Vec<String> {
+        let (n, mut warnings) = (largest_n(self.buckets), Vec::new());
+        let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(n));
+        let [zones_before, zones] = [self.before, self.next].map(|layout| {
+            BTreeSet::from_iter(layout.serving().map(|member| member.zone.as_str()))
+                .len()
+                .min(usize::from(n))
+        });
+        if copies < copies_before {
+            warnings.push(format!(
+                "Objects will have {} instead of {copies_before}.",
+                counted(copies as u64, "copy", "copies")
+            ));
+        } else if zones < zones_before {
+            warnings.push(format!(
+                "Copies will lie in {} instead of {zones_before}.",
+                counted(zones as u64, "zone", "zones")
+            ));
+        }
+        let down = member_names(
+            self.next,
+            self.next
+                .serving()
+                .map(|member| member.id)
+                .filter(|node| !self.up.contains(node)),
+        );
+        if !down.is_empty() && self.next.is_joint() {
+            warnings.push(format!("The change may have to wait for what is down: {down}."));
+        }
+        warnings.extend(
+            preview
+                .members
+                .iter()
+                .filter(|member| !member.fits)
+                .map(|member| format!("The disk of {} may fill up.", member.name)),
+        );
+        if self.is_moving && !self.before.is_joint() && self.next.is_joint() {
+            warnings.push("An earlier change is not finished. Its bytes come on top of these.".to_owned());
+        }
+        if self.next.settings() != self.before.settings()
+            && (1..RESTART_MS).contains(&self.next.settings().replace_after_ms)
+        {
+            warnings.push("The autopilot may remove a machine that is only restarting after a crash.".to_owned());
+        }
+        warnings
+    }
+}
+
+impl ChangePreview {
+    /// Settings can be changed even while a running change lacks room.
+    pub(crate) fn require_room(&self) -> ApiResult<()> {
+        match self.members.iter().find(|member| !member.fits) {
+            Some(full) if self.members.iter().any(|member| member.edited) => Err(Problem::new(
+                StatusCode::CONFLICT,
+                "no_room",
+                format!(
+                    "the disk of {} has no room for about {} more",
+                    full.name,
+                    bytes_text(full.receives_bytes)
+                ),
+                "add a node or free space first, or lower that member's capacity with `holdfast cluster set`; \
+                 --ignore-space overrules this estimate",
+            )),
+            _ => Ok(()),
+        }
+    }
+}

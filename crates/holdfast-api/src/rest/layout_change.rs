@@ -1,0 +1,238 @@
+//! Shows, previews and changes the members of the cluster (docs/members.md).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use holdfast_core::bucket::BucketSettings;
+use holdfast_core::ids::NodeId;
+use holdfast_core::layout::LayoutChange;
+use holdfast_node::random::random_bytes;
+use serde::Serialize;
+use tracing::info;
+use utoipa::ToSchema;
+
+use super::buckets::document;
+use super::json::{SortedJson, Success};
+use super::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
+use super::{App, By, RestState};
+use crate::health::{ChangePhase, ChangeProgress};
+use crate::layout_change::{
+    ChangePreview, ChangeRequest, PlannedChange, explain_refusal, largest_n, partition_counts, role_name,
+    settings_text, stamp_text,
+};
+use crate::problem::{ApiResult, Problem};
+
+/// A thief must not hold a change back until after its secret is replaced.
+const BODY_WITHIN: Duration = Duration::from_secs(2);
+
+/// The members, and how far a change is
+#[derive(Serialize, ToSchema)]
+pub(super) struct LayoutStatus {
+    status: Success,
+    /// Names this layout in `based_on`
+    stamp: String,
+    epoch: u64,
+    /// Sorted by name
+    members: Vec<MemberShare>,
+    progress: ChangeProgress,
+    /// What each member moves at most. 0: no limit
+    move_bytes_per_s: u64,
+    /// The autopilot replaces a member that is dead for this long. 0: never
+    replace_after_s: u64,
+    /// These two in words
+    settings: String,
+}
+
+/// A member and its part of the data
+#[derive(Serialize, ToSchema)]
+struct MemberShare {
+    id: String,
+    name: String,
+    /// `serving`, `spare`, `leaving` or `gone`
+    role: &'static str,
+    zone: String,
+    capacity_bytes: u64,
+    up: bool,
+    /// Address of its REST endpoint, if known
+    rest: String,
+    /// The part of all partitions of which it keeps a copy, in the buckets with the most copies
+    share: f64,
+    /// Differs from `share` in the phase `filling`
+    share_before: f64,
+    /// Whether it has done its part of the last change. Null if it has not reported
+    done: Option<bool>,
+    /// What it must still send. Null in the phase `filling`, and if it has not reported
+    bytes_left: Option<u64>,
+}
+
+/// A change that would be accepted now
+#[derive(Serialize, ToSchema)]
+pub(super) struct ChangePreviewed {
+    status: Success,
+    /// The body for `POST /v1/layout/apply`
+    change: ChangeRequest,
+    preview: ChangePreview,
+}
+
+/// The layout that the members have chosen
+#[derive(Serialize, ToSchema)]
+pub(super) struct ChangeApplied {
+    status: Success,
+    stamp: String,
+    epoch: u64,
+}
+
+/// Get the roles of the members and the progress of a change
+///
+/// Needs the admin token or the root key.
+#[utoipa::path(
+    get, path = "/v1/layout/status", operation_id = "layout_status", tag = "cluster",
+    responses((status = 200, description = "Members and progress", body = LayoutStatus), NotThisNode)
+)]
+pub(super) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<LayoutStatus>> {
+    caller.require_operator()?;
+    let node = app.backend.require_node("layout")?;
+    // Members and progress must belong to the same layout.
+    let (layout, (view, health)) = loop {
+        let seen = (node.layout(), app.watch.state().current_health().await);
+        if seen.0.stamp() == node.layout().stamp() {
+            break seen;
+        }
+    };
+    let counts = partition_counts(&layout, largest_n(&bucket_settings(&app)));
+    let members = view.members.into_iter().filter_map(|member| {
+        let [share_before, share] = counts
+            .get(&member.id)?
+            .map(|count| count as f64 / layout.partition_count() as f64);
+        let moves = health.members.get(&member.id)?.moves;
+        Some(MemberShare {
+            id: member.id.to_string(),
+            name: member.name,
+            role: role_name(layout.role(member.id)?),
+            zone: member.zone,
+            capacity_bytes: member.capacity_bytes,
+            up: member.up,
+            rest: member.rest,
+            share,
+            share_before,
+            done: moves.map(|moves| moves.is_done),
+            bytes_left: moves.filter(|_| !layout.is_joint()).map(|moves| moves.left),
+        })
+    });
+    let mut members: Vec<_> = members.collect();
+    members.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(SortedJson(LayoutStatus {
+        status: Success::Success,
+        stamp: stamp_text(layout.stamp()),
+        epoch: layout.epoch(),
+        members,
+        progress: health.change,
+        move_bytes_per_s: layout.settings().move_bytes_per_s,
+        replace_after_s: layout.settings().replace_after_ms / 1_000,
+        settings: settings_text(layout.settings()),
+    }))
+}
+
+/// Preview a change of the members
+///
+/// Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or
+/// the root key.
+#[utoipa::path(
+    post, path = "/v1/layout/preview", operation_id = "preview_layout", tag = "cluster", request_body = ChangeRequest,
+    responses(
+        (status = 200, description = "What the change would do", body = ChangePreviewed),
+        BadRequest, NoSuchMember, AnyConflict, NotThisNode, NoVote,
+    )
+)]
+pub(super) async fn preview(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangePreviewed>> {
+    caller.require_operator()?;
+    let node = app.backend.require_node("layout")?;
+    let mut change: ChangeRequest = document(body).await?;
+    change.pin(&node.layout(), &members_up(&app))?;
+    let (_, preview) = plan(&app, &change).await?;
+    Ok(SortedJson(ChangePreviewed {
+        status: Success::Success,
+        change,
+        preview,
+    }))
+}
+
+/// Change the members
+///
+/// Takes the `change` of a preview, and returns when the members have chosen the new layout. The
+/// data move afterwards. Needs the admin token or the root key.
+#[utoipa::path(
+    post, path = "/v1/layout/apply", operation_id = "apply_layout", tag = "cluster", request_body = ChangeRequest,
+    responses(
+        (status = 200, description = "The change has begun", body = ChangeApplied),
+        BadRequest, NoSuchMember, AnyConflict, NotThisNode, NoVote,
+    )
+)]
+pub(super) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
+    caller.require_operator()?;
+    let node = app.backend.require_node("layout")?;
+    let request = tokio::time::timeout(BODY_WITHIN, document::<ChangeRequest>(body)).await;
+    let request = request.map_err(|_| Problem::bad_request("the body took more than 2 s", "send it again"))??;
+    let (change, _) = plan(&app, &request).await?;
+    let asked = serde_json::to_string(&request).unwrap_or_default();
+    info!(
+        by = caller.principal,
+        change = asked,
+        "an operator proposes a change of the layout"
+    );
+    let stamp = node
+        .change_layout(change)
+        .await
+        .map_err(|refusal| explain_refusal(&refusal, &node.layout()))?;
+    Ok(SortedJson(ChangeApplied {
+        status: Success::Success,
+        stamp: stamp_text(stamp),
+        epoch: stamp.epoch,
+    }))
+}
+
+async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
+    let node = app.backend.require_node("layout")?;
+    let (before, up) = (node.layout(), members_up(app));
+    let change = request.resolve(&before, &up, u16::from_le_bytes(random_bytes()))?;
+    let next = node
+        .preview(&change)
+        .map_err(|refusal| explain_refusal(&refusal, &before))?;
+    app.watch.state().ask_for_sizes();
+    let (_, health) = app.watch.state().current_health().await;
+    let preview = PlannedChange {
+        before: &before,
+        change: &change,
+        next: &next,
+        buckets: &bucket_settings(app),
+        quorums: &app.backend.client.registry().quorums(),
+        up: &up,
+        members: &health.members,
+        is_moving: health.change.phase == ChangePhase::Moving,
+    }
+    .preview();
+    if !request.ignore_space {
+        preview.require_room()?;
+    }
+    Ok((change, preview))
+}
+
+fn members_up(app: &RestState) -> BTreeSet<NodeId> {
+    let members = app.backend.server.view().members;
+    members
+        .iter()
+        .filter(|member| member.up)
+        .map(|member| member.id)
+        .collect()
+}
+
+fn bucket_settings(app: &RestState) -> Vec<BucketSettings> {
+    app.backend
+        .client
+        .registry()
+        .buckets()
+        .map(|bucket| bucket.settings)
+        .collect()
+}

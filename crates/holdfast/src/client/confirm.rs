@@ -1,0 +1,18 @@
+//! Asks the user before a step that is hard to undo.
+
+use std::io::{IsTerminal, Write, stderr, stdin};
+
+use crate::failure::Failure;
+
+/// `otherwise` is the advice for a user who declines.
+pub fn confirm(warning: &str, otherwise: &str) -> Result<(), Failure> {
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(Failure::usage(warning, "add --yes if you mean that"));
+    }
+    let _ = write!(stderr(), "warning: {warning}\nType yes to go on: ");
+    let mut answer = String::new();
+    if stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    Err(Failure::new("the answer was not yes", otherwise))
+}
