@@ -142,11 +142,6 @@ with check("the admin token is replaced without being sent, while a node is down
     GATEWAY.start()
     holdfast("key", "list", "--rest-endpoint", GATEWAY.rest)
 
-with check("`env` and `dev` hand out the new values"):
-    holdfast("dev", "--data", nodes.DATA, "--env-file", WORK / "env", "--detach")
-    for text in ((WORK / "env").read_text(), holdfast("env", "--config", f"{nodes.DATA}/node-2/config.toml").stdout):
-        assert TOKEN in text and NEW_ROOT.secret in text, text
-
 with check("a link ends with its sharer's right"):
     of_app = Belongings(NEW_APP)
     holdfast("key", "rights", APP.id, "--rights", "write")
@@ -166,5 +161,11 @@ with check("the list says what was replaced, and no log shows a value"):
     assert {one["name"] for one in listed if one["replaced"]} == {"root-key", "admin-token", "share-links", "token-key", APP.id}
     log = Path(nodes.DATA, "node-0/log").read_text()
     assert "a secret was replaced" in log and TOKEN not in log and NEW_ROOT.secret not in log
+
+with check("`env` and `dev` hand out the new values"):
+    holdfast("dev", "stop", "--data", nodes.DATA)
+    holdfast("dev", "--data", nodes.DATA, "--env-file", WORK / "env", "--detach")
+    for text in ((WORK / "env").read_text(), holdfast("env", "--config", f"{nodes.DATA}/node-2/config.toml").stdout):
+        assert TOKEN in text and NEW_ROOT.secret in text, text
 
 harness.finish()

@@ -76,7 +76,7 @@ export async function show(main, { session, signal }) {
   await load();
   if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),
     table("Secrets", [["Name"], ["Replaced"], ["Purpose", "optional"]], secrets.map((one) => [one.name, one.replaced ? when(one.replaced) : "never", one.about])),
-    command("holdfast secret replace NAME"))), () => {});
+    h("p", { class: "dim" }, "Replace one with ", h("code", {}, "holdfast secret replace NAME"), "."))), () => {});
 }
 
 function shown(key) {
