@@ -102,13 +102,13 @@ class S3(Door):
         S3SigV4QueryAuth(Credentials(*self.key), "s3", REGION).add_auth(request)
         return self.judge(self.client.send(method, request.url.removeprefix(self.client.url), {}, body))
 
-    def post(self, at: Target) -> Answer:
-        fields, request = {"key": at.key}, AWSRequest("POST", self.client.url)
-        policy = {"expiration": "2099-01-01T00:00:00Z", "conditions": [{"bucket": at.bucket}, {"key": at.key}]}
+    def post(self, at: Target, headers: Headers = {}, **more: str) -> Answer:
+        fields, request = {"key": at.key, **more}, AWSRequest("POST", self.client.url)
+        policy = {"expiration": "2099-01-01T00:00:00Z", "conditions": [{"bucket": at.bucket}, *({name: fields[name]} for name in fields)]}
         request.context |= {"s3-presign-post-fields": fields, "s3-presign-post-policy": policy}
         if self.key != NOBODY:
             S3SigV4PostAuth(Credentials(*self.key), "s3", REGION).add_auth(request)
-        return self.judge(self.client.send("POST", f"/{at.bucket}", FORM, form(fields, "file")))
+        return self.judge(self.client.send("POST", f"/{at.bucket}", {**FORM, **headers}, form(fields, "file")))
 
     def delete_objects(self, bucket: str, *keys: str) -> Response:
         body = f"<Delete>{''.join(f'<Object><Key>{key}</Key></Object>' for key in keys)}</Delete>".encode()

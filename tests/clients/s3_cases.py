@@ -27,9 +27,7 @@ MISSING_FEATURES = [
     {"x-amz-object-lock-legal-hold": "ON"},
     {"x-amz-object-lock-mode": "COMPLIANCE", "x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"},
     {"x-amz-tagging": "a=b"},
-    {"x-amz-acl": "public-read"},
     {"x-amz-storage-class": "GLACIER"},
-    *({f"x-amz-grant-{right}": "id=a"} for right in ("read", "read-acp", "write-acp", "full-control")),
 ]
 
 

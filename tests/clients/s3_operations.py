@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl
 from xml.etree import ElementTree
 
 from botocore.model import OperationModel, Shape
-from s3_probes import BASE_INPUTS, MODEL, PAST, VALID_VALUES, Inputs
+from s3_probes import BASE_INPUTS, MODEL, OMITTED, PAST, VALID_VALUES, Inputs
 
 KEPT, WITHOUT_EFFECT, REFUSED = "kept", "without effect", "refused"
 EVERY_OPERATION = "every operation"
@@ -40,7 +40,7 @@ def leaves(name: str, shape: Shape) -> Iterator[tuple[str, list[str]]]:
         yield from leaves(f"{name}/{shape.member.serialization.get('name')}" if is_wrapped else name, shape.member)
     elif shape.type_name == "map":
         yield f"{name}probe", ["1"]
-    elif shape.type_name != "blob":
+    elif shape.type_name != "blob" and not shape.serialization.get("xmlAttribute"):
         by_type = {"boolean": ["true", "false"], "timestamp": [PAST]}.get(shape.type_name)
         yield name, getattr(shape, "enum", None) or by_type or [VALID_VALUES.get(name, "1")]
 
@@ -101,7 +101,7 @@ def document(inputs: Inputs) -> bytes:
     if "/Policy" in inputs:
         return inputs["/Policy"].encode()
     top = ElementTree.Element("top")
-    for path in (name for name in inputs if name.startswith("/")):
+    for path in (name for name in inputs if name.startswith("/") and inputs[name] != OMITTED):
         element = top
         for tag in path.split("/")[1:]:
             child = element.find(tag)

@@ -16,6 +16,11 @@ BODY, PART = b"a new body", b"a part"
 PAST = "Sun, 06 Nov 1994 08:49:37 GMT"
 CONTENT_HEADERS = ["cache-control", *(f"content-{word}" for word in ("disposition", "encoding", "language", "type"))]
 POLICY = '{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "*"}}'
+# As the value of an XML element, this leaves the element out.
+OMITTED = "(omitted)"
+WITH_ACLS = {"x-amz-object-ownership": "ObjectWriter"}
+GRANT, GROUPS = "/AccessControlPolicy/AccessControlList/Grant", "http://acs.amazonaws.com/groups"
+ACL = {f"{GRANT}/Grantee/URI": f"{GROUPS}/s3/LogDelivery", f"{GRANT}/Permission": "READ"}
 
 # What an operation needs to succeed, beside the inputs that the model requires.
 BASE_INPUTS: dict[str, Inputs] = {
@@ -26,6 +31,9 @@ BASE_INPUTS: dict[str, Inputs] = {
     },
     "PutBucketPolicy": {"/Policy": POLICY},
     "PutPublicAccessBlock": {"/PublicAccessBlockConfiguration/BlockPublicAcls": "false"},
+    "PutBucketAcl": ACL,
+    "PutObjectAcl": ACL,
+    "PutBucketOwnershipControls": {"/OwnershipControls/Rule/ObjectOwnership": "ObjectWriter"},
     "ListDirectoryBuckets": {"?max-directory-buckets": "1"},
 }
 # Values for the inputs whose type does not say what is valid. `Scene` fills in the braces.
@@ -157,3 +165,28 @@ for _name in DIGESTS:
     PROBES[f"/CompleteMultipartUpload/Part/Checksum{_name}"] = [
         Probe(_wrong.value, "InvalidPart", upload_algorithm=_name)
     ]
+# These show that a grant is stored. test_acls.py shows what it does.
+_no_document, _permissions = dict.fromkeys(ACL, OMITTED), MODEL.shape_for("Permission").enum
+_granted = "</URI></Grantee><Permission>"
+for _name, _given in {"": {}, "CreateBucket ": WITH_ACLS, "PutBucketAcl ": _no_document, "PutObjectAcl ": _no_document}.items():
+    PROBES[f"{_name}x-amz-acl"] = [
+        *(Probe(value, without("AllUsers"), _given, "public-read") for value in ("private", "bucket-owner-read", "bucket-owner-full-control")),
+        Probe("", without("AllUsers"), instead_of="public-read"),
+        Probe("public-read", f"AllUsers{_granted}READ<", _given),
+        Probe("public-read-write", f"AllUsers{_granted}WRITE<", _given),
+        Probe("authenticated-read", f"AuthenticatedUsers{_granted}READ<", _given),
+        Probe("aws-exec-read", r"\A501", _given),
+    ]
+    for _value in _permissions:
+        PROBES[f"{_name}x-amz-grant-{_value.lower().replace('_', '-')}"] = [Probe(f"uri={GROUPS}/global/AllUsers", f"AllUsers{_granted}{_value}<", _given)]
+for _name in ("x-amz-object-ownership", "/OwnershipControls/Rule/ObjectOwnership"):
+    PROBES[_name] = [Probe(value, rf"\A200.*<ObjectOwnership>{value}<", instead_of="other") for value in MODEL.shape_for("ObjectOwnership").enum]
+for _name in ("PutBucketAcl", "PutObjectAcl", "PutBucketOwnershipControls"):
+    PROBES[f"{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
+PROBES |= {
+    f"{GRANT}/Permission": [Probe(value, f"{_granted}{value}<", instead_of="other") for value in _permissions],
+    f"{GRANT}/Grantee/URI": [Probe(f"{GROUPS}/global/AllUsers", "AllUsers")],
+    f"{GRANT}/Grantee/ID": [Probe("nobody", "no user nobody", {f"{GRANT}/Grantee/URI": OMITTED})],
+    f"{GRANT}/Grantee/EmailAddress": [Probe("a@b", "UnresolvableGrant", {f"{GRANT}/Grantee/URI": OMITTED})],
+    **dict.fromkeys(("/AccessControlPolicy/Owner/ID", "x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"), [Probe("other", r"\A403")]),
+}

@@ -497,7 +497,6 @@ def refusals():
             "encryption": lambda: s3.put_bucket_encryption(Bucket=BUCKET, ServerSideEncryptionConfiguration={"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}),
             "tagging": lambda: s3.put_bucket_tagging(Bucket=BUCKET, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}),
             "object tagging": lambda: s3.put_object_tagging(Bucket=BUCKET, Key="to", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}),
-            "public acl": lambda: s3.put_object(Bucket=BUCKET, Key="acl", Body=b"", ACL="public-read"),
             "encryption key": lambda: s3.put_object(Bucket=BUCKET, Key="sse", Body=b"", SSECustomerAlgorithm="AES256", SSECustomerKey="0" * 32),
             "object lock": lambda: s3.put_object(Bucket=BUCKET, Key="lock", Body=b"", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=datetime(2030, 1, 1, tzinfo=timezone.utc)),
         }
@@ -512,7 +511,7 @@ def refusals():
             if answered != ("NotImplemented", 501):
                 wrong.append(f"{what}: {answered}")
         assert not wrong, "; ".join(wrong)
-        for key in ("acl", "sse", "lock"):
+        for key in ("sse", "lock"):
             assert error_of(s3.head_object, Bucket=BUCKET, Key=key)[1] == 404, f"{key} was stored although refused"
 
     with check("conditions hold as the SDK writes them, and its retry is told the first success"):

@@ -51,6 +51,12 @@ include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_poli
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
+# Nor that a user exists.
+[[operations]]
+include-operation-id = ["change_bucket_ownership"]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400"]
+
 # Conditions may fail, and ranges lie beyond the end: that is what they are for.
 [[operations]]
 include-operation-id = ["read_object", "look_at_object"]

@@ -83,6 +83,10 @@ def needs(op: str) -> Json:
         return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
     if op == "replace_key_policy":
         return {".rights": ["read"]}
+    if op == "replace_key_user":
+        return {".user": "alice"}
+    if op == "change_bucket_ownership":
+        return {".object_ownership": "ObjectWriter"}
     if op == "replace_bucket_policy":
         return {".policy": POLICY}
     if "orphan" in op and "id" in inputs_of(op):
@@ -147,7 +151,7 @@ def change_bucket(given: Json) -> Json:
     return ok("bucket_policy", bucket=bucket)
 
 
-KEY_CHANGES = "disable_key enable_key delete_key replace_key_policy remove_key_policy"
+KEY_CHANGES = "disable_key enable_key delete_key replace_key_policy remove_key_policy replace_key_user remove_key_user"
 SCOPE = {".rights": ["write"], ".buckets": ["scoped"], ".prefix": "folder/", ".until": "2099-01-02T03:04:05Z"}
 KEY_POLICY = POLICY.replace('"Principal": "*", ', "")
 # For each field: a request with it, what the policy then shows, and a value that is refused.
@@ -177,6 +181,21 @@ def _(op: str, name: str) -> None:
     key = ok(op, given) if op == "create_key" else CHANGED[name].result()
     assert shown in key["policy"]
     assert call(op, given | {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
+
+
+@probe("create_key replace_key_user", ".user")
+def _(op: str, name: str) -> None:
+    key = ok(op, {name: "alice"}) if op == "create_key" else CHANGED[op].result()
+    assert key["user"] == "alice"
+    for wrong in ("", "a b", "a" * 64, key["access_key_id"]):
+        assert call(op, {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
+
+
+@probe("change_bucket_ownership", ".user .object_ownership")
+def _(op: str, name: str) -> None:
+    value = "alice" if name == ".user" else "ObjectWriter"
+    assert ok(op, {name: value}, bucket=ok("create_bucket", bucket=fresh())["name"])[name[1:]] == value
+    assert call(op, {name: "unknown"}).status_code == 400
 
 
 @probe("replace_bucket_policy", ".policy")

@@ -63,6 +63,8 @@ def assert_none(faults: list[str]) -> None:
     assert not faults, f"{len(faults)} faults:" + "".join(f"\n       {fault:.300}" for fault in faults[:30])
 
 
+OWNER, VISITOR, NEIGHBOUR = (create_key(user=user) for user in ("alice", "bob", "carol"))
+S3(S3_URLS[0], OWNER).send("PUT", f"/{BUCKET}").expect("200")
 for name in (BUCKET, COMMONS, "others", "narrowed", "closed", "by-boto3", "by-aws", "by-minio", "blocked", "withdrawn"):
     BOTO.create_bucket(Bucket=name)
     for path in ("source", "public/cat"):
@@ -89,11 +91,15 @@ PRINCIPALS = {
     "a key that the bucket allows": (GUEST, "get delete", ""),
     "a key that the bucket denies": (BANNED, "list manage", "get list put manage"),
     "a key that has ended": (ENDED, "", ""),
+    "the bucket's user": (OWNER, EVERYTHING, EVERYTHING),
+    "a user that the bucket allows": (VISITOR, "get put", ""),
+    "another user": (NEIGHBOUR, "", ""),
     "a stranger": (NOBODY, "", ""),
 }
 POLICIES = {
     BUCKET: policy(
         statement("Allow", [GUEST, ENDED], "GetObject DeleteObject", f"{BUCKET}/in/*"),
+        statement("Allow", [Key("bob", "")], "GetObject PutObject *MultipartUpload*", f"{BUCKET}/in/*"),
         statement("Deny", [BANNED], "*", f"{BUCKET}/in/*"),
         statement("Deny", [BANNED], "DeleteObject", f"{BUCKET}/*"),
     ),
@@ -233,6 +239,9 @@ def faults(door: Door, folder: str, rights: list[str]) -> Iterator[str]:
         answer = door.deeds(scratch if expected == ALLOWED and right in ("put", "delete") else kept)[name]()
         if answer.verdict != expected:
             yield f"{door}, {name} in {folder}: {answer}"
+        elif door.key in (VISITOR, NEIGHBOUR):
+            # They may create buckets, and so learn which names are taken.
+            continue
         elif expected == DENIED and (other := door.deeds(missing)[name]()) != (DENIED, answer.message.replace(BUCKET, MISSING)):
             yield f"{door}, {name} in {folder}: without the bucket {other}, with it {answer}"
 
@@ -256,6 +265,7 @@ def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
     bodies = {
         "post /v1/buckets": {"name": at.bucket},
         "post /v1/keys": {"name": "mine"},
+        "put /v1/buckets/{bucket}/ownership": {"object_ownership": "ObjectWriter"},
         "put /v1/keys/{id}/policy": {"rights": ["admin"]},
         "put /v1/buckets/{bucket}/policy": {"public_prefix": "", "confirm_public": True},
     }
@@ -334,6 +344,15 @@ with check("of all gRPC methods, it may only list its own buckets"):
     assert_only("Buckets.List", every_method(calls, KEPT["in/"]))
     listed = calls.ask("Buckets.List", {}).message
     assert "others" in listed and BUCKET not in listed, listed
+
+with check("another user sees no bucket and nothing of the cluster, and is told that the name is taken"):
+    for answers, allowed, taken in (
+        (every_s3_operation(S3(S3_URLS[0], NEIGHBOUR), KEPT["in/"]), "ListBuckets", "BucketAlreadyExists"),
+        (every_route(Rest(REST_URLS[0], NEIGHBOUR), KEPT["in/"]), "list_buckets live ready metrics openapi", "409 bucket_taken"),
+        (every_method(Grpc(REST_URLS[0], NEIGHBOUR), KEPT["in/"]), "Buckets.List", "ALREADY_EXISTS"),
+    ):
+        assert_only(allowed, ((name, answer) for name, answer in answers if answer.verdict != taken))
+    assert S3(S3_URLS[0], NEIGHBOUR).send("GET", "/").texts("Name") == []
 
 with check("the refused requests have changed nothing"):
     assert state() == FIRST_STATE

@@ -184,10 +184,10 @@ def _(s3: Client, version: int) -> None:
 @cases("a field that cannot be kept refuses the form", both_versions([
     *((fields, "501 NotImplemented") for fields in [
         *MISSING_FEATURES,
-        {"acl": "public-read"},
         {"tagging": "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
         {"If-None-Match": "*"},
     ]),
+    ({"acl": "public-read"}, "400 AccessControlListNotSupported"),
     ({"Content-MD5": checksum("MD5", b"")}, "400 BadDigest"),
     ({"x-amz-meta-long": "a" * 3000}, "400 MetadataTooLarge"),
     ({"Cache-Control": "a\r\nSet-Cookie: b"}, "400 InvalidArgument"),

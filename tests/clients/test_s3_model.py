@@ -16,12 +16,13 @@ import harness
 from harness import MIB, S3_ENDPOINTS, check
 from probes import fresh
 from s3_operations import ALL_INPUTS, EVERY_OPERATION, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
-from s3_probes import BODY, MODEL, PART, PROBES, Inputs, Probe
+from s3_probes import BODY, MODEL, PART, PROBES, WITH_ACLS, Inputs, Probe
 from s3_wire import DIGESTS, Client, Response, checksum
 
 REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 # These operations take 2 s. Each request gets a bucket of its own, so that all can run side by side.
 SLOW = ("PutBucketPolicy", "PutPublicAccessBlock")
+SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
 # What differs between two runs of one request, and the mere echo of a marker.
 VOLATILE = re.compile(
     r"\n(date|content-length|last-modified|x-amz-request-id|holdfast-[\w-]+): [^\n]*"
@@ -40,7 +41,7 @@ class Scene:
     def __init__(self) -> None:
         self.s3 = s3 = Client(S3_ENDPOINTS[0], "model")
         for bucket in ("/model", "/model-empty"):
-            s3.send_signed("PUT", bucket).expect("200")
+            s3.send_signed("PUT", bucket, WITH_ACLS).expect("200")
         s3.key = "parts"
         upload = s3.create_upload({"x-amz-checksum-algorithm": "CRC32"})
         s3.ask("POST", upload, body=s3.upload_parts(upload, [bytes(5 * MIB), PART], "CRC32")).expect("200")
@@ -73,6 +74,7 @@ class Scene:
     def state(self) -> str:
         targets = ["/", "/model", "/model?uploads", "/model?policy", "/model?publicAccessBlock"]
         targets += ["/model/key?uploadId=" + self.values["upload"]]
+        targets += ["/model?acl", "/model/key?acl"]
         responses = [self.s3.send_signed("GET", target) for target in targets]
         return "".join(map(transcript, [*responses, self.s3.ask("GET", "", {"x-amz-checksum-mode": "ENABLED"})]))
 
@@ -96,8 +98,9 @@ class Scene:
 
     def observe_apart(self, operation: Operation, inputs: Inputs) -> str:
         s3 = Client(S3_ENDPOINTS[0], fresh())
-        s3.ask("PUT", key="").expect("200")
+        s3.ask("PUT", "", WITH_ACLS, key="").expect("200")
         responses = [self.send(operation, inputs, s3=s3), *(s3.ask("GET", query, key="") for query in ("policy", "publicAccessBlock"))]
+        responses += [s3.ask("GET", query, key="") for query in ("acl", "ownershipControls")]
         s3.ask("DELETE", key="").expect("204")
         return "".join(map(transcript, responses)).replace(s3.bucket, "model")
 
@@ -118,10 +121,11 @@ class Scene:
             self.s3.ask("POST", upload, body=parts).expect("200")
         state = self.state()
         if operation.name == "CreateBucket":
+            state += "".join(transcript(self.s3.send_signed("GET", f"/model-new?{query}")) for query in ("acl", "ownershipControls"))
             self.s3.send_signed("DELETE", "/model-new")
         elif operation.name == "DeleteBucket":
             self.s3.send_signed("PUT", "/model-empty")
-        elif not state.endswith("the old body\n"):
+        elif operation.name == "PutObjectAcl" or not state.endswith("the old body\n"):
             self.restore_object()
         if "?uploadId" in operation.required:
             self.restore_upload()

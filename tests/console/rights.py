@@ -70,6 +70,26 @@ def public_bucket(page: Page) -> None:
     expect(page.locator("tbody th:has(.tag)")).to_have_text(["team public"])
 
 
+def users(page: Page) -> None:
+    page.set_viewport_size({"width": 1280, "height": 800})
+    page.goto("/console/keys")
+    page.get_by_label("Name of the new key").fill("laptop")
+    page.get_by_label("User", exact=True).fill("alice")
+    page.get_by_role("button", name="New key").click()
+    page.get_by_role("button", name="Rights of laptop: own buckets").wait_for()
+    page.goto("/console/buckets/team/access")
+    page.get_by_label("User", exact=True).fill("alice")
+    for button, result in (("Change the owner", "belongs to alice"), ("Turn ACLs on", "ACLs are on")):
+        page.get_by_role("button", name=button).click()
+        page.get_by_label("Type team to go on").fill("team")
+        page.keyboard.press("Enter")
+        page.get_by_text(result).wait_for()
+    picture(page, "owner-wide-light")
+    page.goto("/console/keys")
+    page.get_by_role("cell", name="alice").wait_for()
+    picture(page, "keys-wide-light")
+
+
 def rights(opened: Browser) -> None:
     objects.rest("POST", "/v1/buckets", b'{"name": "team"}', content_type="application/json")
     objects.rest("PUT", "/v1/buckets/team/objects/2026/plan.txt", b"grow kelp", content_type="text/plain")
@@ -82,4 +102,7 @@ def rights(opened: Browser) -> None:
             public_bucket(page)
             # The warning begins with a refusal by the node.
             opened.complaints = [text for text in opened.complaints if "status of 409" not in text]
+            opened.assert_no_complaints()
+        with check("a key gets a user, and a bucket an owner and ACLs"):
+            users(page)
             opened.assert_no_complaints()

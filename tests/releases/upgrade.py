@@ -31,6 +31,7 @@ APIS = [*map(Rest, harness.REST_ENDPOINTS), GATEWAY.api]
 NODES = len(harness.S3_ENDPOINTS)
 BUCKET = "upgraded"
 OLD_BODIES = {"small": b"old", "large": random_bytes(100 * KIB)}
+OF_USER = b'{"user": "alice"}'
 READER = b'{"name": "reader", "rights": ["read"]}'
 PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
 # An old node learns of a change some time after the answer.
@@ -113,18 +114,21 @@ def conditions_work(index: int) -> None:
 
 def policies_are_refused(upgraded: int) -> None:
     for api in APIS[:upgraded]:
-        for request in (("POST", "/v1/keys", READER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC), ("POST", "/v1/secrets/root-key/replace")):
+        for request in (("POST", "/v1/keys", READER), ("POST", "/v1/keys", OF_USER), ("PUT", f"/v1/buckets/{BUCKET}/policy", PUBLIC), ("POST", "/v1/secrets/root-key/replace")):
             status, _, body = api.ask(*request)
             assert status == 503 and b"needs_upgrade" in body, (status, body)
 
 
 def policies_hold(upgraded: int) -> None:
-    """An old gateway cannot read a key with a policy, and must not take it for one without."""
+    """An old gateway cannot read a key with a policy or a user, and must not take it for one without."""
     key = APIS[0].json("POST", "/v1/keys", READER)
     signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
     for index, url in enumerate(URLS):
         get, put = (Client(url, BUCKET).send_signed(method, f"/{BUCKET}/old/0/small", signer=signer).status for method in ("GET", "PUT"))
         assert (get, put) == (200, 403) if index < upgraded else put >= 400, (url, get, put)
+    key = APIS[0].json("POST", "/v1/keys", OF_USER)
+    signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
+    assert all(Client(url, BUCKET).send_signed("GET", f"/{BUCKET}/old/0/small", signer=signer).status >= 400 for url in URLS)
 
 
 def commands_and_links_work(upgraded: int) -> None:

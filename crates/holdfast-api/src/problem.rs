@@ -324,6 +324,7 @@ impl From<OperationError> for Problem {
                 "bucket_not_strict",
                 "choose another name, or delete that bucket first",
             ),
+            E::BucketTaken(_) => (StatusCode::CONFLICT, "bucket_taken", "choose another name"),
             E::WrongLength => (StatusCode::BAD_REQUEST, "bad_request", SEND_AGAIN),
             E::TooLarge { .. } | E::SourceTooLarge => {
                 (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "use a multipart upload")

@@ -16,6 +16,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acl;
 pub mod aws_chunked;
 pub mod body;
 pub mod checksum;

@@ -20,6 +20,8 @@ pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
 /// Longest lifetime of a presigned URL: seven days.
 pub const EXPIRES_S_MAX: u64 = 7 * 24 * 3600;
+/// Most grants in an ACL.
+pub const GRANTS_MAX: usize = 100;
 /// Most ETags in one condition of a write.
 pub const CONDITION_ETAGS_MAX: usize = 32;
 /// Longest ETag in the condition of a write. Those of Holdfast have at most 38 bytes.

@@ -35,3 +35,18 @@ pub fn check_key(key: &str) -> S3Result<()> {
             .with("MaxSizeAllowed", KEY_BYTES_MAX)),
     }
 }
+
+/// Refuses a name that no user may have. The cluster's own id has 64 characters, so no user has it.
+pub fn check_user_name(name: &str) -> S3Result<()> {
+    if name.len() < 64 && is_canonical_id(name) {
+        return Ok(());
+    }
+    Err(InvalidArgument.because("The name of a user has 1 to 63 letters, digits and the characters - _ . @ +"))
+}
+
+pub(crate) fn is_canonical_id(id: &str) -> bool {
+    (1..=64).contains(&id.len())
+        && id
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.@+".contains(&byte))
+}

@@ -7,7 +7,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use crate::error::ErrorCode::{InvalidArgument, MetadataTooLarge};
 use crate::error::S3Result;
 use crate::limits::{OBJECT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX};
-use crate::{checksum, headers};
+use crate::{acl, checksum, headers};
 
 /// Content type of an object that was written without one.
 pub const CONTENT_TYPE_DEFAULT: &str = "binary/octet-stream";
@@ -26,7 +26,16 @@ pub fn is_stored(name: &str) -> bool {
 /// Whether a response contains this stored header only on request, or never.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
-    name.starts_with(checksum::HEADER_PREFIX)
+    name.starts_with(checksum::HEADER_PREFIX) || name == acl::STORED_HEADER
+}
+
+/// The stored headers without the ACL, which not every reader of the object may see.
+pub fn shown<T: FromIterator<(String, String)>>(stored: &[(String, String)]) -> T {
+    stored
+        .iter()
+        .filter(|(name, _)| name != acl::STORED_HEADER)
+        .cloned()
+        .collect()
 }
 
 /// The headers of a write that are stored. Refuses them if they are too large or not UTF-8.

@@ -32,7 +32,7 @@ function resource(arn) {
 
 const principals = (given) => each(given.AWS ?? given, (name) => {
   if (name === "*") return "anybody";
-  return name.includes(":user/") ? ["the key ", code(name.split("/").pop())] : ["the account ", code(name)];
+  return name.includes(":user/") ? ["the user or key ", code(name.split("/").pop())] : code(name);
 });
 
 function statement(one) {

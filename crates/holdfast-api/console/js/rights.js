@@ -5,7 +5,7 @@ import { field, h, put } from "./dom.js";
 import { problemSheet, say } from "./notice.js";
 import { inWords, policyInput } from "./policy.js";
 
-const CHOICES = [["all", "all rights in all buckets"], ["read", "read-only"], ["read,write", "read-write"],
+const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "read-write"],
   ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["policy", "a policy in JSON"]];
 
 /** `read()` gives the fields of a request, or null for a key without limits. */
@@ -37,20 +37,27 @@ export function rightsFields(policy) {
   return { fields: [h("div", { class: "row" }, field("Rights", kind), short), long], read };
 }
 
-export const rightsInWords = ({ policy }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights in all buckets."),
+export const rightsInWords = ({ policy, user }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."),
+  h("p", {}, user ? `That holds in the buckets of ${user}, and in what others share.` : "It has no user, so that holds whoever owns a bucket."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
+
+export const userInput = (value = "") => h("input", { value, placeholder: "No user", "aria-label": "User", autocapitalize: "none" });
 
 export function rightsSheet(key, changed) {
   const { fields, read } = rightsFields(key.policy);
   const title = `Rights of ${key.name || key.access_key_id}`;
   const wrong = h("div");
+  const user = userInput(key.user);
+  const set = (what, body) => send(body ? "PUT" : "DELETE", `/v1/keys/${encodeURIComponent(key.access_key_id)}/${what}`, body);
   const save = h("button", { type: "submit", class: "main" }, "Replace the rights");
   const form = h("form", { class: "sheet stack new", "aria-label": title, on: { submit: async (event) => {
     event.preventDefault();
     save.disabled = true;
     try {
-      const limits = read() ?? undefined;
-      const now = await send(limits ? "PUT" : "DELETE", `/v1/keys/${encodeURIComponent(key.access_key_id)}/policy`, limits);
+      // In this order, the key never lacks both limits in between.
+      if (user.value && user.value !== key.user) await set("user", { user: user.value });
+      let now = await set("policy", read() ?? undefined);
+      if (!user.value && now.user) now = await set("user");
       form.replaceWith(rightsSheet(now, changed));
       say("The rights are replaced.");
       changed();
@@ -58,7 +65,7 @@ export function rightsSheet(key, changed) {
       put(wrong, problemSheet(problem));
       save.disabled = false;
     }
-  } } }, h("h2", { class: "break" }, title), rightsInWords(key), fields, wrong,
+  } } }, h("h2", { class: "break" }, title), rightsInWords(key), field("User", user), fields, wrong,
   h("div", { class: "row" }, save, h("button", { type: "button", on: { click: () => form.remove() } }, "Close")));
   setTimeout(() => form.querySelector("select").focus());
   return form;

@@ -31,6 +31,7 @@ files![
     "js/frame.js",
     "js/palette.js",
     "js/notice.js",
+    "js/ownership.js",
     "js/spark.js",
     "js/ring.js",
     "js/lights.js",

@@ -90,9 +90,10 @@ async fn create(
         conflict,
         sloppy: request.sloppy,
         strict: mode == v1::BucketMode::Strict,
+        ..CreateBucket::default()
     };
     create_bucket_request::validate(&request.name, &new)?;
-    let created = backend.create_bucket(caller, &request.name, new).await?;
+    let created = backend.create_bucket(caller, &request.name, new, None).await?;
     Ok(v1::CreateBucketResponse {
         bucket: Some(messages::bucket(backend, &created.bucket)),
         created_now: created.created,

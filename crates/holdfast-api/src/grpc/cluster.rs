@@ -72,7 +72,9 @@ pub(super) async fn locate(
 ) -> ApiResult<(Position, v1::Location)> {
     validate_key(&request.key)?;
     let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
+        .await?
+        .judge(None)
         .await?;
     let location = backend.server.locate(&bucket, &request.key).await?;
     let names = NodeNames::of(backend);

@@ -31,10 +31,10 @@ type Parts = BoxStream<'static, Result<v1::GetObjectResponse, Status>>;
 pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObjectRequest) -> Result<Parts, Status> {
     validate_key(&request.key)?;
     let sibling = sibling_of(request.sibling.as_deref())?;
-    let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+    let opened = backend
+        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
         .await?;
-    let object = backend.object(&bucket, &request.key);
+    let object = opened.object();
     let (got, chosen) = object.get_sibling(sibling, copies(request.r)?, true).await?;
     let found = messages::found(object, &got);
     let chosen = match chosen {

@@ -81,7 +81,7 @@ pub(super) fn version(version: &Version) -> v1::Version {
         size: content.size,
         etag: content.etag.clone(),
         modified: Some(time(version.dot.tick.millis())),
-        headers: content.headers.iter().cloned().collect(),
+        headers: holdfast_s3::object_headers::shown(&content.headers),
     }
 }
 
@@ -153,7 +153,9 @@ pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
         conflict: conflict.into(),
         mode: mode.into(),
         settings_version: bucket.settings.version,
-        public: backend.has_public_policy(bucket),
+        public: backend.is_public(bucket),
+        user: bucket.access.ownership.user.as_deref().unwrap_or_default().to_owned(),
+        object_ownership: crate::operations::ownership_of(&bucket.access).name().to_owned(),
     }
 }
 

@@ -55,10 +55,10 @@ impl Objects for Service {
 
 async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+    let opened = backend
+        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
         .await?;
-    let object = backend.object(&bucket, &request.key);
+    let object = opened.object();
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
     Ok(messages::found(object, &got))
 }

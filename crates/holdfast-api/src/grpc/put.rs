@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use holdfast_proto::v1;
 use holdfast_proto::v1::put_object_request::Part;
+use holdfast_s3::acl::is_acl_header;
 use holdfast_s3::checksum::Algorithm;
 use holdfast_s3::object_headers;
 use holdfast_s3::write_conditions::WriteConditions;
@@ -31,12 +32,12 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
     validate_key(&header.key)?;
     let headers = headers(&header)?;
     let body = IncomingBody::new(parts.map(data), header.size, declared_digests(&headers)?);
-    let kept = object_headers::from_request(&headers)?;
+    let wanted = WantedAction::put_with(&header.key, &headers);
+    let mut kept = object_headers::from_request(&headers)?;
     let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
-    let bucket = backend
-        .bucket(caller, &header.bucket, WantedAction::put(&header.key))
-        .await?;
+    let bucket = backend.bucket(caller, &header.bucket, wanted).await?;
     let object = backend.object(&bucket, &header.key);
+    object.add_acl(caller, wanted, &mut kept).await?;
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
@@ -93,11 +94,11 @@ fn headers(header: &v1::PutHeader) -> ApiResult<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(header.headers.len());
     for (name, value) in &header.headers {
         let is_digest = name == "content-md5" || Algorithm::from_header(name).is_some();
-        if !is_digest && !object_headers::is_stored(name) {
+        if !is_digest && !is_acl_header(name) && !object_headers::is_stored(name) {
             return Err(Problem::bad_request(
                 format!("the header `{name}` cannot be stored with an object"),
                 "send lower-case names: content-type, cache-control, content-disposition, content-encoding, \
-                 content-language, expires, x-amz-meta-*, content-md5, x-amz-checksum-*",
+                 content-language, expires, x-amz-meta-*, content-md5, x-amz-checksum-*, x-amz-acl, x-amz-grant-*",
             ));
         }
         match (

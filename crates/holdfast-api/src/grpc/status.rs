@@ -64,7 +64,7 @@ fn code(problem: &Problem) -> Code {
     match (problem.status, problem.error) {
         (_, "timed_out" | "deadline_passed") => Code::DeadlineExceeded,
         (_, "overloaded") => Code::ResourceExhausted,
-        (_, "request_id_reused" | "bucket_not_strict") => Code::AlreadyExists,
+        (_, "request_id_reused" | "bucket_not_strict" | "bucket_taken") => Code::AlreadyExists,
         (StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE, _) => Code::InvalidArgument,
         (StatusCode::UNAUTHORIZED, _) => Code::Unauthenticated,
         (StatusCode::FORBIDDEN, _) => Code::PermissionDenied,

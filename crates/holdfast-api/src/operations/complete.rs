@@ -7,7 +7,7 @@ use holdfast_core::ids::UploadId;
 use holdfast_core::request::{
     PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies, WriteError, WriteFault,
 };
-use holdfast_s3::checksum::{Checksum, ChecksumType, UploadChecksum};
+use holdfast_s3::checksum::{Checksum, ChecksumType, HEADER_PREFIX, UploadChecksum};
 use holdfast_s3::limits::PART_BYTES_MIN;
 use holdfast_s3::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
 use holdfast_s3::object_headers;
@@ -90,7 +90,7 @@ impl ObjectRef<'_> {
             return Err(OperationError::PartTooSmall { number, size });
         }
         let UploadInfo { id, mut headers, .. } = upload;
-        headers.retain(|(name, _)| !object_headers::is_internal(name));
+        headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
         if let Some(checksum) = checksum {
             checksum.store(&mut headers);
             headers = object_headers::sort_and_check(headers).map_err(OperationError::Invalid)?;

@@ -12,6 +12,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::bucket::Bucket;
 use holdfast_core::request::{ReadFault, UploadPart, WantedBodies};
+use holdfast_s3::acl;
 use holdfast_s3::checksum::{Checksum, ChecksumType, from_hex};
 use holdfast_s3::digests::DeclaredDigests;
 use holdfast_s3::limits::BODY_BYTES_MAX;
@@ -48,7 +49,7 @@ impl ObjectRef<'_> {
         let content = &source.found.version.content;
         let mut headers = copy.headers;
         if !copy.replaces_headers {
-            headers.retain(|(name, _)| name == WEBSITE_REDIRECT);
+            headers.retain(|(name, _)| name == WEBSITE_REDIRECT || name == acl::STORED_HEADER);
             let is_copied = |name: &str| !object_headers::is_internal(name) && name != WEBSITE_REDIRECT;
             headers.extend(content.headers.iter().filter(|(name, _)| is_copied(name)).cloned());
             headers = object_headers::sort_and_check(headers).map_err(OperationError::Invalid)?;
@@ -99,13 +100,13 @@ pub(super) struct SourceObject<'a> {
 impl<'a> SourceObject<'a> {
     /// A copy has no 304, so an unmodified source is a failed precondition, too.
     async fn find(backend: &'a Backend, caller: &Caller, from: &'a CopyFrom) -> BackendResult<Self> {
-        let (bucket, key) = (
-            backend
-                .bucket(caller, &from.bucket, WantedAction::get(&from.key))
-                .await?,
-            &from.key,
-        );
-        let found = backend.object(&bucket, key).get(WantedBodies::Newest).await?;
+        let wanted = WantedAction {
+            expected_owner: from.expected_owner.as_deref(),
+            ..WantedAction::get(&from.key)
+        };
+        let source = backend.open_object(caller, &from.bucket, wanted).await?;
+        let found = source.object().get(WantedBodies::Newest).await?;
+        let (bucket, key) = (source.bucket, &from.key);
         match from
             .preconditions
             .evaluate(&found.version.content.etag, found.modified_ms())

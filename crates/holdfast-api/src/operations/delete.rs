@@ -4,6 +4,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_core::bucket::Bucket;
 use holdfast_core::request::{PutOutcome, PutValue};
 
+use super::object_acls::ACL_FIELD;
 use super::{Backend, BackendResult, ObjectRef, WriteOptions};
 
 /// Concurrent deletions of one request: enough to share disk syncs, and few beside other requests.
@@ -11,7 +12,11 @@ const CONCURRENT_MAX: usize = 64;
 
 impl ObjectRef<'_> {
     pub async fn delete(self, options: WriteOptions) -> BackendResult<PutOutcome> {
-        self.write(PutValue::Deletion, options).await
+        let outcome = self.write(PutValue::Deletion, options).await?;
+        if self.bucket.access.ownership.of_objects.is_some() {
+            Box::pin(self.tidy_side_record(ACL_FIELD)).await;
+        }
+        Ok(outcome)
     }
 }
 

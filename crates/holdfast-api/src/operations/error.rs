@@ -18,6 +18,8 @@ pub enum OperationError {
     Denied(String),
     NoSuchBucket(String),
     BucketNotStrict(String),
+    /// The name is that of a bucket of another owner.
+    BucketTaken(String),
     NoSuchKey(String),
     NoSuchUpload,
     /// A rule of `holdfast-s3` that all front ends share, such as the comparison of digests.
@@ -64,6 +66,7 @@ impl fmt::Display for OperationError {
                 f,
                 "the bucket {name} exists and is not strict, and its mode cannot change"
             ),
+            Self::BucketTaken(name) => write!(f, "the name {name} is taken, and all users share the names of buckets"),
             Self::NoSuchKey(key) => write!(f, "the object {key} does not exist"),
             Self::NoSuchUpload => f.write_str("the upload does not exist, or was completed or aborted"),
             Self::Invalid(error) => error.fmt(f),
@@ -95,6 +98,12 @@ impl std::error::Error for OperationError {}
 impl From<ReadFault> for OperationError {
     fn from(fault: ReadFault) -> Self {
         Self::Read(fault)
+    }
+}
+
+impl From<S3Error> for OperationError {
+    fn from(error: S3Error) -> Self {
+        Self::Invalid(error)
     }
 }
 

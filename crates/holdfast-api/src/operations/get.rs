@@ -11,7 +11,8 @@ use holdfast_core::request::{Get, GetOutcome, ReadFault, WantedBodies};
 use holdfast_core::wire::rows::decode_manifest;
 use holdfast_node::client::BodyReader;
 
-use super::{BackendResult, ObjectRef, OperationError};
+use super::object_acls::ShownVersions;
+use super::{BackendResult, ObjectRef};
 use crate::response_body::ResponseBody;
 
 /// One version of an object.
@@ -36,6 +37,22 @@ pub enum ChosenVersion {
 impl ObjectRef<'_> {
     /// Reads the record from `r` homes, or from the bucket's R. An unknown key has no versions.
     pub async fn record(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        self.judged_record(r, bodies, ShownVersions::All).await
+    }
+
+    async fn judged_record(
+        self,
+        r: Option<u8>,
+        bodies: WantedBodies,
+        shown: ShownVersions,
+    ) -> BackendResult<GetOutcome> {
+        if self.needed_grant.is_some() {
+            return Ok(Box::pin(self.record_with_acls(r, bodies, shown)).await?.0);
+        }
+        self.unjudged_record(r, bodies).await
+    }
+
+    pub(super) async fn unjudged_record(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         let (settings, key) = (self.bucket.settings, self.object_key());
         let sample = self.backend.samples.begin();
         let got = self
@@ -56,9 +73,9 @@ impl ObjectRef<'_> {
 
     /// Reads the newest version. Its body and its parts need [`WantedBodies::Newest`].
     pub async fn get(self, bodies: WantedBodies) -> BackendResult<FoundObject> {
-        let got = self.record(None, bodies).await?;
+        let got = self.judged_record(None, bodies, ShownVersions::Newest).await?;
         let found = got.record.visible().map(|version| FoundObject::new(&got, version));
-        found.ok_or_else(|| OperationError::NoSuchKey(self.key.to_owned()))
+        found.ok_or_else(|| self.missing())
     }
 
     /// Reads the record, and chooses the version with the dot `sibling` or else the newest.

@@ -8,6 +8,7 @@
 //! An operation that takes a body returns the error type of the body's stream. So a front end gets
 //! its own errors back unchanged, and converts an [`OperationError`] with `From`.
 
+mod caller;
 mod complete;
 mod conditions;
 mod copy;
@@ -16,25 +17,32 @@ mod error;
 mod get;
 mod list;
 mod multipart;
+mod object_acls;
 mod orphans;
+mod ownership;
+mod policy_cache;
 mod put;
 mod rights;
 pub(crate) mod samples;
+mod side_records;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use holdfast_core::bucket::Bucket;
 use holdfast_core::context::Context;
 use holdfast_core::ids::{BucketId, ObjectKey};
-use holdfast_node::client::{ClusterClient, CreateBucket, CreateBucketOutcome};
+use holdfast_node::client::ClusterClient;
 
+pub use caller::{Caller, RequestSource, WantedAction};
 pub use complete::CompletedObject;
 pub use error::{BackendResult, OperationError};
 pub use get::{ChosenVersion, FoundObject};
 pub use list::UploadPage;
 pub use multipart::PartPage;
+pub use object_acls::OpenObject;
 pub use put::{CommittedObject, WriteOptions};
-pub use rights::{Caller, RequestSource, WantedAction};
+pub(crate) use rights::{acl_of, ownership_of};
 
 use crate::server::{NotReady, PreferenceLists, Server, SharedReadiness};
 use samples::RequestSamples;
@@ -47,7 +55,8 @@ pub struct Backend {
     pub body_idle_timeout: Duration,
     pub(crate) samples: RequestSamples,
     readiness: SharedReadiness,
-    policies: rights::PolicyCache,
+    policies: policy_cache::PolicyCache,
+    cluster_id: OnceLock<String>,
 }
 
 impl Backend {
@@ -59,31 +68,9 @@ impl Backend {
             body_idle_timeout,
             samples: RequestSamples::new(),
             readiness: SharedReadiness::default(),
-            policies: rights::PolicyCache::default(),
+            policies: policy_cache::PolicyCache::default(),
+            cluster_id: OnceLock::new(),
         }
-    }
-
-    /// Creates a bucket, or returns the existing one. A client that asks for a strict bucket relies
-    /// on it, so any other bucket of that name is an error.
-    pub async fn create_bucket(
-        &self,
-        caller: &Caller,
-        name: &str,
-        new: CreateBucket,
-    ) -> BackendResult<CreateBucketOutcome> {
-        let wants_strict = new.strict;
-        let outcome = match self.authorize_creation(caller, name).await? {
-            Some(bucket) => CreateBucketOutcome {
-                bucket,
-                created: false,
-                coordinator: self.server.view().node,
-            },
-            None => self.client.create_bucket(name, new).await?,
-        };
-        if wants_strict && !outcome.bucket.settings.strict {
-            return Err(OperationError::BucketNotStrict(name.to_owned()));
-        }
-        Ok(outcome)
     }
 
     /// The object with this key, which the caller has validated. It need not exist.
@@ -93,6 +80,7 @@ impl Backend {
             backend: self,
             bucket,
             key,
+            needed_grant: None,
         }
     }
 
@@ -118,6 +106,8 @@ pub struct ObjectRef<'a> {
     pub backend: &'a Backend,
     pub bucket: &'a Bucket,
     pub key: &'a str,
+    /// What the object's ACL must grant before a read returns anything.
+    needed_grant: Option<&'a object_acls::NeededGrant<'a>>,
 }
 
 impl ObjectRef<'_> {

@@ -98,7 +98,8 @@ pub(super) async fn replace(
         }
     };
     let text = AccessPolicy::text_of(text.as_bytes())?;
-    let is_public = AccessPolicy::parse(text, PolicyHolder::Bucket(&bucket.name))?.is_public();
+    let parsed = AccessPolicy::parse(text, PolicyHolder::Bucket(&bucket.name))?;
+    let is_public = parsed.is_public();
     if is_public && !new.confirm_public {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -110,7 +111,7 @@ pub(super) async fn replace(
             "if that is meant, send it again with `confirm_public: true`",
         ));
     }
-    app.backend.set_bucket_policy(&bucket, Some(text)).await?;
+    app.backend.set_bucket_policy(&bucket, Some((text, parsed))).await?;
     Ok(policy_json(Some(text), is_public))
 }
 

@@ -13,6 +13,7 @@ use utoipa::openapi::{Ref, RefOr};
 use utoipa::{IntoParams, PartialSchema, ToSchema};
 
 use super::json::{Node, NodeNames, SortedJson, Success, time};
+use super::ownership::OwnershipJson;
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
 use super::query::Query;
 use super::{App, By};
@@ -133,8 +134,10 @@ pub(super) struct BucketJson {
     mode: BucketMode,
     /// Grows with every change of the settings
     settings_version: u64,
-    /// Whether its policy allows something to everybody
+    /// Whether its policy or its ACL allows something to everybody
     public: bool,
+    #[serde(flatten)]
+    ownership: OwnershipJson,
 }
 
 /// All buckets
@@ -201,7 +204,8 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
             BucketMode::Available
         },
         settings_version: bucket.settings.version,
-        public: backend.has_public_policy(bucket),
+        public: backend.is_public(bucket),
+        ownership: OwnershipJson::of(&bucket.access),
     }
 }
 
@@ -313,9 +317,10 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         conflict,
         sloppy: settings.sloppy,
         strict: settings.mode == Some(BucketMode::Strict),
+        ..CreateBucket::default()
     };
     create_bucket_request::validate(&name, &new)?;
-    let created = app.backend.create_bucket(caller, &name, new).await?;
+    let created = app.backend.create_bucket(caller, &name, new, None).await?;
     let size = app.backend.client.cluster_size().await.ok();
     let response = SortedJson(BucketMade {
         status: Success::Success,

@@ -98,8 +98,12 @@ pub(super) async fn read(
     Target { bucket, key }: Target,
     Query(query): Query<ChunkQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
-    let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
+    let opened = app
+        .backend
+        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .await?;
+    let found = opened.object().get(WantedBodies::Newest).await?;
+    let bucket = opened.bucket;
     let (version, manifest) = (&found.version, found.manifest()?);
     let form = version.content.body;
     let parts = manifest.map(|manifest| manifest.parts).unwrap_or_default();

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::extract::{MatchedPath, Query, Request};
+use holdfast_s3::acl::is_acl_header;
 use holdfast_s3::checksum::{HEADER_PREFIX, TYPE_HEADER};
 use holdfast_s3::object_headers::is_stored;
 use holdfast_s3::table::defines_parameter;
@@ -69,7 +70,7 @@ impl RouteInputs {
             TYPE_HEADER => name,
             "x-amz-sdk-checksum-algorithm" => "content-md5",
             _ if name.starts_with(HEADER_PREFIX) => "content-md5",
-            _ if is_stored(name) => "cache-control",
+            _ if is_stored(name) || is_acl_header(name) => "cache-control",
             // HTTP lets a server answer any read in full.
             _ if self.method.is_safe() && !name.starts_with("x-amz-") => return true,
             _ => name,

@@ -133,7 +133,7 @@ pub(super) fn version(version: &record::Version) -> Version {
         size: content.size,
         etag: content.etag.clone(),
         modified: time(version.dot.tick.millis()),
-        headers: content.headers.iter().cloned().collect(),
+        headers: holdfast_s3::object_headers::shown(&content.headers),
     }
 }
 

@@ -8,6 +8,7 @@ use axum::response::IntoResponse;
 use holdfast_core::bucket::{AccessKey, KeyState, key_id};
 use holdfast_node::client::{ClusterClient, is_valid_key_id};
 use holdfast_node::random::random_u128;
+use holdfast_s3::names::check_user_name;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
@@ -21,7 +22,7 @@ use super::{App, By};
 use crate::clock::now_ms;
 use crate::problem::{ApiResult, Problem};
 
-/// Settings of a new access key. Without `policy` and `rights`, it may use all buckets
+/// Settings of a new access key. Without `user`, `policy` and `rights`, it may use all buckets
 #[derive(Deserialize, Default, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewKey {
@@ -29,6 +30,9 @@ pub(super) struct NewKey {
     #[serde(default)]
     #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$", example = "laptop")]
     name: String,
+    /// Limits the key to the buckets of this user, and to what others share with it
+    #[schema(pattern = "^[A-Za-z0-9_.@+-]{1,63}$")]
+    user: Option<String>,
     // Serde cannot flatten `KeyRights` here and also refuse unknown fields.
     /// The JSON text of a policy. It excludes `rights`
     policy: Option<String>,
@@ -66,7 +70,11 @@ pub(super) struct Key {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, required = false, nullable = false)]
     created: Option<String>,
-    /// The JSON text of its policy. Absent: the key may do everything in every bucket
+    /// The user to whose buckets it is limited
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    user: Option<String>,
+    /// The JSON text of its policy. Absent: the key may do everything
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     policy: Option<String>,
@@ -124,6 +132,7 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
     caller.require_key_manager()?;
     let NewKey {
         name,
+        user,
         policy,
         rights,
         buckets,
@@ -143,8 +152,12 @@ pub(super) async fn create(State(app): App, axum::Extension(caller): By, body: B
         prefix,
         until,
     };
+    if let Some(user) = &user {
+        check_user(&app.backend.client, user).await?;
+    }
     let key = AccessKey {
         policy: rights.into_policy()?,
+        user: user.map(Into::into),
         ..new_key(name)
     };
     let key = app.backend.client.create_access_key_once(key).await?;
@@ -190,6 +203,57 @@ pub(super) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
 )]
 pub(super) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
     change(state, caller, id, |key| key.state = KeyState::Deleted).await
+}
+
+/// The user of an access key
+#[derive(Deserialize, Default, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct KeyUser {
+    #[schema(pattern = "^[A-Za-z0-9_.@+-]{1,63}$")]
+    user: String,
+}
+
+/// Policies name users and access keys in the same way, so no user may be named like a key.
+async fn check_user(client: &ClusterClient, name: &str) -> ApiResult<()> {
+    check_user_name(name)?;
+    if client.access_key(name).await?.is_some() {
+        return Err(Problem::bad_request(
+            format!("{name} is the id of an access key"),
+            "choose another name for the user",
+        ));
+    }
+    Ok(())
+}
+
+/// Give an access key to a user
+///
+/// Buckets that the key has created keep their owner.
+#[utoipa::path(
+    put, path = "/v1/keys/{id}/user", operation_id = "replace_key_user", tag = "keys", params(AccessKeyPath),
+    request_body(content = KeyUser, example = json!({"user": "alice"})),
+    responses((status = 200, description = "Given", body = KeyChanged), BadRequest, NoSuchKey, AnyConflict, WriteFaults)
+)]
+pub(super) async fn replace_user(
+    state: App,
+    caller: By,
+    id: Path<AccessKeyPath>,
+    body: Body,
+) -> ApiResult<SortedJson<KeyChanged>> {
+    caller.require_key_manager()?;
+    let KeyUser { user } = document(body).await?;
+    check_user(&state.backend.client, &user).await?;
+    change(state, caller, id, |key| key.user = Some(user.as_str().into())).await
+}
+
+/// Take an access key from its user
+///
+/// Only its policy limits the key then, in the buckets of all users.
+#[utoipa::path(
+    delete, path = "/v1/keys/{id}/user", operation_id = "remove_key_user", tag = "keys", params(AccessKeyPath),
+    responses((status = 200, description = "Removed", body = KeyChanged), NoSuchKey, AnyConflict, WriteFaults)
+)]
+pub(super) async fn remove_user(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
+    change(state, caller, id, |key| key.user = None).await
 }
 
 /// Replace the policy of an access key
@@ -249,7 +313,7 @@ async fn change(
         return Err(Problem::new(
             StatusCode::CONFLICT,
             "root_key",
-            "the root key cannot be disabled or deleted, and takes no policy",
+            "the root key cannot be disabled or deleted, and takes no policy or user",
             "use another access key for this client",
         ));
     }
@@ -301,6 +365,7 @@ fn key_json(key: &AccessKey) -> Key {
     Key {
         access_key_id: key.id.clone(),
         name: key.name.clone(),
+        user: key.user.as_deref().map(str::to_owned),
         state: match key.state {
             KeyState::Enabled => ENABLED,
             KeyState::Disabled => DISABLED,

@@ -1,5 +1,5 @@
-//! Keeps access keys with a policy to the routes about buckets and objects. The routes about the
-//! cluster name other teams' buckets and keys.
+//! Keeps access keys with a policy or a user to the routes about buckets and objects. The routes
+//! about the cluster name other teams' buckets and keys.
 
 use axum::extract::{MatchedPath, Request};
 
@@ -7,7 +7,7 @@ use crate::operations::Caller;
 use crate::problem::{ApiResult, Problem};
 
 /// The routes whose handlers ask the policies. A new route is closed until it is listed here.
-const JUDGED_ROUTES: [&str; 14] = [
+const JUDGED_ROUTES: &[&str] = &[
     "/v1/buckets",
     "/v1/buckets/{bucket}",
     "/v1/buckets/{bucket}/chunks/{*key}",
@@ -16,6 +16,7 @@ const JUDGED_ROUTES: [&str; 14] = [
     "/v1/buckets/{bucket}/objects",
     "/v1/buckets/{bucket}/objects/",
     "/v1/buckets/{bucket}/objects/{*key}",
+    "/v1/buckets/{bucket}/ownership",
     "/v1/buckets/{bucket}/policy",
     "/v1/buckets/{bucket}/share/{*key}",
     "/v1/buckets/{bucket}/transfers/{*key}",

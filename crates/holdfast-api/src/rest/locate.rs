@@ -100,7 +100,8 @@ pub(super) async fn located(
     key: Option<&str>,
 ) -> ApiResult<(Position, KeyLocation)> {
     let key = key.ok_or_else(|| Problem::bad_request("key is missing", "use ?key="))?;
-    let bucket = app.backend.bucket(caller, bucket, WantedAction::get(key)).await?;
+    let opened = app.backend.open_object(caller, bucket, WantedAction::get(key)).await?;
+    let bucket = opened.judge(None).await?;
     let location = app.backend.server.locate(&bucket, key).await?;
     let json = KeyLocation {
         status: Success::Success,

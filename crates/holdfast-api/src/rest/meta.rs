@@ -49,8 +49,11 @@ pub(super) async fn read(
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
-    let object = app.backend.object(&bucket, &key);
+    let opened = app
+        .backend
+        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .await?;
+    let object = opened.object();
     let got = object.record(options.r, WantedBodies::None).await?;
     let token = object.token(got.record.context());
     let status = if got.record.versions().is_empty() {

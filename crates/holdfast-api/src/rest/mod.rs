@@ -30,6 +30,7 @@ mod object;
 mod object_json;
 mod openapi;
 mod orphans;
+mod ownership;
 mod problem_responses;
 mod query;
 mod repair;
@@ -297,6 +298,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             bucket_policy::replace,
             bucket_policy::remove
         ))
+        .routes(routes!(ownership::read, ownership::change))
         .routes(routes!(list::list, upload::post_form))
         .routes(routes!(
             object::read,
@@ -334,6 +336,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
+        .routes(routes!(keys::replace_user, keys::remove_user))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))

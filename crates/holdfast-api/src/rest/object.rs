@@ -160,8 +160,11 @@ async fn look(
     headers: HeaderMap,
     with_body: bool,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
-    let object = app.backend.object(&bucket, &key);
+    let opened = app
+        .backend
+        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .await?;
+    let object = opened.object();
     let sibling = sibling_of(options.sibling.as_deref())?;
     let with_body = with_body && options.meta.is_none();
     let (got, chosen) = object.get_sibling(sibling, options.r, with_body).await?;

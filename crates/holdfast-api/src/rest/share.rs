@@ -67,7 +67,11 @@ pub(super) async fn share(
         ));
     }
     let (key_id, secret) = signing_key(&app, &caller).await?;
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
+    let opened = app
+        .backend
+        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .await?;
+    let bucket = opened.judge(None).await?;
     let view = app.backend.server.view();
     let endpoint = view.members.iter().find(|member| member.id == view.node);
     let endpoint = endpoint.map(|member| member.s3.as_str()).unwrap_or_default();

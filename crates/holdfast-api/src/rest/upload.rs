@@ -91,7 +91,7 @@ pub(super) struct WriteHeaders {
     #[param(rename = "Content-MD5", nullable = false)]
     content_md5: Option<String>,
     /// Stored with the object. So are `Content-Disposition`, `Content-Encoding`,
-    /// `Content-Language`, `Expires` and `x-amz-meta-*`
+    /// `Content-Language`, `Expires`, `x-amz-meta-*`, and an ACL in `x-amz-acl` or `x-amz-grant-*`
     #[param(rename = "Cache-Control", nullable = false)]
     cache_control: Option<String>,
 }
@@ -177,14 +177,17 @@ pub(super) async fn put(
     Query(options): Query<WriteQuery>,
     request: Request<Body>,
 ) -> ApiResult {
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
-    if is_form(request.headers()) {
+    let (head, body) = request.into_parts();
+    let wanted = WantedAction::put_with(&key, &head.headers);
+    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    if is_form(&head.headers) {
+        let request = Request::from_parts(head, body);
         return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
-    let (head, body) = request.into_parts();
     let object = app.backend.object(&bucket, &key);
     let options = options.of(object, &caller, "put", &head.headers)?;
-    let kept = object_headers::from_request(&head.headers)?;
+    let mut kept = object_headers::from_request(&head.headers)?;
+    object.add_acl(&caller, wanted, &mut kept).await?;
     let put = object.put(incoming(&head.headers, body)?, kept, options).await?;
     Ok(written(StatusCode::CREATED, object, &put.outcome))
 }
@@ -271,7 +274,9 @@ async fn put_form(
     };
     validate_key(&key)?;
     // The key may be the name of the file, so it cannot be judged sooner.
-    let bucket = backend.bucket(caller, bucket, WantedAction::put(&key)).await?;
+    let bucket = backend
+        .bucket(caller, bucket, WantedAction::put_with(&key, &headers))
+        .await?;
     refuse_unkept(field.headers(), |_| false)?;
     // The form's content type is not the file's.
     headers.remove(header::CONTENT_TYPE);
@@ -280,7 +285,10 @@ async fn put_form(
     }
     let object = backend.object(&bucket, &key);
     let options = query.of(object, caller, "put", &headers)?;
-    let kept = object_headers::from_request(&headers)?;
+    let mut kept = object_headers::from_request(&headers)?;
+    object
+        .add_acl(caller, WantedAction::put_with(&key, &headers), &mut kept)
+        .await?;
     let file = field.map_err(Problem::incomplete_body);
     let file = IncomingBody::new(file, None, declared_digests(&headers)?);
     let received = object.receive(file).await?;

@@ -251,12 +251,11 @@ pub(super) async fn begin_or_complete(
             "name the upload to complete with ?upload=, or send no body",
         ));
     }
-    let headers = object_headers::from_request(&head.headers)?;
-    let bucket = app
-        .backend
-        .bucket(&caller, &target.bucket, WantedAction::put(&target.key))
-        .await?;
+    let mut headers = object_headers::from_request(&head.headers)?;
+    let wanted = WantedAction::put_with(&target.key, &head.headers);
+    let bucket = app.backend.bucket(&caller, &target.bucket, wanted).await?;
     let object = app.backend.object(&bucket, &target.key);
+    object.add_acl(&caller, wanted, &mut headers).await?;
     let id = object.create_upload(caller.principal, headers, None).await?;
     let response = SortedJson(UploadBegun {
         status: Success::Success,
@@ -293,7 +292,10 @@ pub(super) async fn put_part(
     let number = which.part.filter(|number| (1..=PART_NUMBER_MAX).contains(number));
     let number = number
         .ok_or_else(|| Problem::bad_request("part must be a number from 1 to 10000", "use for example &part=1"))?;
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
+    let bucket = app
+        .backend
+        .bucket(&caller, &bucket, WantedAction::continue_upload(&key))
+        .await?;
     let object = app.backend.object(&bucket, &key);
     let named = which.upload.and_then(|text| UploadName::parse(&text).ok());
     let upload = UploadName {
@@ -396,7 +398,7 @@ async fn complete(
 ) -> ApiResult {
     let bucket = app
         .backend
-        .bucket(caller, &target.bucket, WantedAction::put(&target.key))
+        .bucket(caller, &target.bucket, WantedAction::continue_upload(&target.key))
         .await?;
     let object = app.backend.object(&bucket, &target.key);
     chosen.parts.sort_by_key(|part| part.number);

@@ -5,6 +5,7 @@ use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::operation::Unset;
 use holdfast_s3::operation::access::AccessOperation;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::response::{S3Response, buckets, empty};
 use http::StatusCode;
 
@@ -13,17 +14,20 @@ use crate::operations::OperationError;
 
 impl S3App {
     pub(super) async fn bucket_access(&self, bucket: &Bucket, operation: AccessOperation) -> S3Result<S3Response> {
-        let missing = |code, what| buckets::unset(&self.account, &bucket.name, Unset::Missing(code, what));
+        let missing = |code, what| buckets::unset(&bucket.name, Unset::Missing(code, what));
         match (operation, &bucket.access.policy) {
+            (AccessOperation::GetPolicyStatus, _) if self.backend.is_public(bucket) => Ok(buckets::policy_status(true)),
             (AccessOperation::GetPolicy | AccessOperation::GetPolicyStatus, None) => {
                 missing(ErrorCode::NoSuchBucketPolicy, "policy")
             }
             (AccessOperation::GetPolicy, Some(text)) => Ok(buckets::policy(text)),
-            (AccessOperation::GetPolicyStatus, Some(_)) => {
-                Ok(buckets::policy_status(self.backend.has_public_policy(bucket)))
-            }
+            (AccessOperation::GetPolicyStatus, Some(_)) => Ok(buckets::policy_status(false)),
             (AccessOperation::SetPolicy(text), _) => {
-                self.backend.set_bucket_policy(bucket, text.as_deref()).await?;
+                let parse = |text| AccessPolicy::parse(text, PolicyHolder::Bucket(&bucket.name));
+                let parsed = text.as_deref().map(parse).transpose()?;
+                self.backend
+                    .set_bucket_policy(bucket, text.as_deref().zip(parsed))
+                    .await?;
                 Ok(empty(StatusCode::NO_CONTENT))
             }
             (AccessOperation::GetBlock, _) => match bucket.access.public_access_block {

@@ -17,6 +17,7 @@ use holdfast_s3::request::S3Head;
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
 use holdfast_s3::response::{S3Response, buckets, empty};
+use holdfast_s3::table::EXPECTED_OWNER;
 use holdfast_s3::write_conditions::WriteConditions;
 use http::{HeaderValue, Response, StatusCode};
 
@@ -47,7 +48,7 @@ impl Call {
             S3Operation::ListBuckets(query) => {
                 let all = backend.visible_buckets(&self.caller).await?;
                 buckets::list(
-                    account,
+                    &self.app.account_of(self.caller.user.clone()),
                     &query,
                     all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms)),
                 )
@@ -59,24 +60,31 @@ impl Call {
                     strict: is_strict,
                     ..CreateBucket::default()
                 };
-                let outcome = backend.create_bucket(&self.caller, name, new).await?;
+                let outcome =
+                    Box::pin(backend.create_bucket(&self.caller, name, new, Some(&self.request.head.headers))).await?;
                 buckets::created(account, name, outcome.created)?
             }
             S3Operation::DeleteObjects(list) => self.delete_many(list).await?,
-            operation => {
+            mut operation => {
                 let is_listing = matches!(
                     operation,
                     S3Operation::ListObjects(_) | S3Operation::ListMultipartUploads(_)
                 );
                 let wanted = WantedAction {
-                    action: self.action,
-                    key: &self.request.key,
                     listing: is_listing.then(|| self.request.listing_scope()),
+                    continues_upload: matches!(
+                        operation,
+                        S3Operation::UploadPart(..)
+                            | S3Operation::UploadPartCopy(..)
+                            | S3Operation::CompleteMultipartUpload(..)
+                    ),
+                    ..self.wanted()
                 };
-                let bucket = backend.bucket(&self.caller, name, wanted).await?;
-                return self
-                    .run_in_bucket(backend.object(&bucket, &self.request.key), operation, &mut body)
-                    .await;
+                let opened = backend.open_object(&self.caller, name, wanted).await?;
+                if let Some(stored) = operation.new_headers() {
+                    opened.object().add_acl(&self.caller, wanted, stored).await?;
+                }
+                return self.run_in_bucket(opened.object(), operation, &mut body).await;
             }
         };
         Ok(response.map(Body::from))
@@ -114,6 +122,7 @@ impl Call {
                 empty(StatusCode::NO_CONTENT)
             }
             S3Operation::Access(operation) => Box::pin(app.bucket_access(bucket, operation)).await?,
+            S3Operation::Acl(operation) => Box::pin(app.acl(object, operation)).await?,
             S3Operation::GetObjectAttributes(query) => {
                 let with_parts = query.wants("ObjectParts");
                 describe(&object.get(wanted(with_parts)).await?, with_parts)?.attributes(&query)?
@@ -163,10 +172,19 @@ impl Call {
                 if !object.key.is_empty() {
                     object.get(WantedBodies::None).await?;
                 }
-                buckets::unset(account, &bucket.name, answer)?
+                buckets::unset(&bucket.name, answer)?
             }
         };
         Ok(response.map(Body::from))
+    }
+
+    fn wanted(&self) -> WantedAction<'_> {
+        let headers = &self.request.head.headers;
+        WantedAction {
+            headers: Some(headers),
+            expected_owner: headers.get(EXPECTED_OWNER).map(|id| id.to_str().unwrap_or_default()),
+            ..WantedAction::on_object(self.action, &self.request.key)
+        }
     }
 
     /// SDKs send one invocation id with every attempt of a call (rule D7).
@@ -182,7 +200,7 @@ impl Call {
         let backend = &self.app.backend;
         let keys: Vec<&str> = list.entries.iter().map(|entry| entry.key.as_str()).collect();
         let (bucket, judged) = backend
-            .bucket_for_deletions(&self.caller, &self.request.bucket, &keys)
+            .bucket_for_deletions(&self.caller, &self.request.bucket, self.wanted(), &keys)
             .await?;
         let bucket: &Bucket = &bucket;
         for (entry, judged) in list.entries.iter_mut().zip(judged) {

@@ -7,9 +7,9 @@ use holdfast_core::condition::Unmet;
 use holdfast_core::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::client::DeleteBucketFault;
 use holdfast_s3::error::ErrorCode::{
-    AccessDenied, BadDigest, BucketNotEmpty, ConditionalRequestConflict, EntityTooSmall, InternalError,
-    InvalidArgument, InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML, NoSuchBucket,
-    NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
+    AccessDenied, BadDigest, BucketAlreadyExists, BucketNotEmpty, ConditionalRequestConflict, EntityTooSmall,
+    InternalError, InvalidArgument, InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML,
+    NoSuchBucket, NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
 };
 use holdfast_s3::error::S3Error;
 use holdfast_s3::request::S3Head;
@@ -39,6 +39,7 @@ impl From<OperationError> for S3Error {
             E::PreconditionFailed => return Self::precondition_failed(),
             // Clients take `BucketAlreadyOwnedByYou` for success.
             E::BucketNotStrict(_) => InvalidBucketState,
+            E::BucketTaken(_) => BucketAlreadyExists,
             E::Stalled => RequestTimeout,
             E::ShuttingDown => ServiceUnavailable,
             E::SourceRange { .. } => InvalidArgument,

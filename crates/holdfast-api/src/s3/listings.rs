@@ -3,6 +3,7 @@
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::UploadId;
 use holdfast_core::request::{List, PageEntry, UploadInfo};
+use holdfast_s3::acl::{Acl, STORED_HEADER};
 use holdfast_s3::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::multipart::UploadName;
@@ -12,7 +13,7 @@ use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSu
 
 use super::S3App;
 use super::dispatch::part_result;
-use crate::operations::ObjectRef;
+use crate::operations::{ObjectRef, ownership_of};
 
 impl S3App {
     pub(super) async fn list_objects(&self, bucket: &Bucket, query: &ObjectsQuery) -> S3Result<S3Response> {
@@ -30,6 +31,8 @@ impl S3App {
             next: found.next.as_deref(),
         };
         let checksum = |(name, value)| Some((Algorithm::from_header(name)?, ChecksumType::of(value)));
+        let has_acls = ownership_of(&bucket.access).has_acls();
+        let owner = |(name, value)| (name == STORED_HEADER).then_some(value).and_then(Acl::stored_owner);
         for entry in &found.entries {
             match entry {
                 PageEntry::CommonPrefix(prefix) => page.prefixes.push(prefix),
@@ -37,6 +40,7 @@ impl S3App {
                     page.entries.extend(record.visible().map(|version| ObjectSummary {
                         key,
                         etag: version.content.etag,
+                        owner: has_acls.then(|| version.content.headers().find_map(owner)).flatten(),
                         size: version.content.size,
                         modified_ms: version.dot.tick.millis(),
                         checksum: version.content.headers().find_map(checksum),
@@ -44,7 +48,7 @@ impl S3App {
                 }
             }
         }
-        Ok(listings::objects(&self.account, &bucket.name, query, &page))
+        Ok(listings::objects(&self.owner_of(bucket), &bucket.name, query, &page))
     }
 
     pub(super) async fn list_uploads(&self, bucket: &Bucket, query: &UploadsQuery) -> S3Result<S3Response> {
@@ -54,7 +58,7 @@ impl S3App {
             prefixes: found.prefixes.iter().map(String::as_str).collect(),
             next: found.next.as_deref(),
         };
-        Ok(listings::uploads(&self.account, &bucket.name, query, &page))
+        Ok(listings::uploads(&self.owner_of(bucket), &bucket.name, query, &page))
     }
 
     pub(super) async fn list_parts(
@@ -68,7 +72,7 @@ impl S3App {
             .await?;
         let parts = page.parts.iter().map(|part| (part.number, part_result(part)));
         Ok(listings::parts(
-            &self.account,
+            &self.owner_of(object.bucket),
             &object.bucket.name,
             &summary(&page.upload),
             query,

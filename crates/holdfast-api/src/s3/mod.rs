@@ -2,6 +2,7 @@
 //! library does without: the socket, the clock, the secrets, and the calls of [`crate::operations`].
 
 mod access;
+mod acls;
 mod body;
 mod dispatch;
 mod errors;
@@ -57,9 +58,8 @@ impl S3App {
                 accepts_sigv2: config.presigned_v2,
             },
             account: Account {
-                id: blake3::hash(backend.server.view().cluster.as_bytes())
-                    .to_hex()
-                    .to_string(),
+                id: backend.cluster_id().to_owned(),
+                user: None,
                 region: config.region.clone(),
             },
             authenticator: Authenticator::new(config, Arc::clone(&backend)),

@@ -126,6 +126,7 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         assert_eq!(object.put(body, Vec::new(), options()).await.is_ok(), is_stored);
     }
     let source = CopyFrom {
+        expected_owner: None,
         bucket: "things".into(),
         key: "k".into(),
         preconditions: Default::default(),

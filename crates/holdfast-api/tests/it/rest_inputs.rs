@@ -15,13 +15,12 @@ const FORM: (&str, &str) = ("content-type", "multipart/form-data; boundary=b");
 const FILE: &str = "--b\r\ncontent-disposition: form-data; name=\"f\"; filename=\"k\"\r\n";
 
 /// Each header with the status that refuses it.
-const UNKEPT: [(&str, &str, u16); 12] = [
+const UNKEPT: [(&str, &str, u16); 11] = [
     ("x-amz-server-side-encryption", "AES256", 501),
     ("x-amz-server-side-encryption-customer-key", "a2V5", 501),
     ("x-amz-tagging", "a=b", 501),
     ("x-amz-object-lock-legal-hold", "ON", 501),
-    ("x-amz-acl", "public-read", 501),
-    ("x-amz-grant-read-acp", "id=a", 501),
+    ("x-amz-expected-bucket-owner", "a", 501),
     ("x-amz-storage-class", "GLACIER", 501),
     ("x-amz-trailer", "x-amz-checksum-crc32", 501),
     ("content-range", "bytes 0-0/9", 501),

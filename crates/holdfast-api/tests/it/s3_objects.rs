@@ -264,7 +264,6 @@ fn unimplemented_features_are_refused() {
         ("x-amz-object-lock-mode", "COMPLIANCE"),
         ("x-amz-tagging", "a=b"),
         ("x-amz-storage-class", "GLACIER"),
-        ("x-amz-acl", "public-read"),
     ] {
         let put = call("PUT", "/things/k").header(name, value).body("x").s3(&server);
         assert_eq!((put.status, put.code().as_str()), (501, "NotImplemented"), "{name}");

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::bucket::{Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict};
 use holdfast_core::ids::{NodeId, RequestId};
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
 use holdfast_core::registry_change::{BucketDeletion, DeleteBucketFault};
@@ -22,8 +22,10 @@ const DELETION_STALLED_MS: u64 = 60_000;
 /// Settings of a new bucket. `None`: the default.
 #[derive(Clone, Debug, Default)]
 pub struct CreateBucket {
-    /// Access key id of the owner.
+    /// Access key id of its creator.
     pub owner: String,
+    /// Its user and its ACL.
+    pub ownership: BucketOwnership,
     /// Replicas.
     pub n: Option<u8>,
     /// Replicas that a read asks.
@@ -132,19 +134,23 @@ impl ClusterClient {
     /// Creates a bucket, or returns the existing one. Of several that race, one creates it.
     pub async fn create_bucket(&self, name: &str, new: CreateBucket) -> Result<CreateBucketOutcome, WriteError> {
         let size = self.cluster_size().await.map_err(unread)?;
-        // Ends a deletion that has stalled, which would take the bucket away from this client later.
-        self.bucket(name).await.map_err(unread)?;
         let change = |entry: Option<&RegistryEntry>| match entry {
             Some(RegistryEntry::Bucket(old)) => {
                 (old.state == BucketState::Deleted).then(|| new.entry(name, old.deletions, &size))
             }
             _ => Some(new.entry(name, 0, &size)),
         };
+        let mut changed = self.change_entry(bucket_row_key(name), change).await?;
+        if existing(changed.entry.as_ref()).is_some_and(|bucket| bucket.state == BucketState::Deleting) {
+            // This ends a deletion that has stalled.
+            Box::pin(self.read_bucket(name)).await.map_err(unread)?;
+            changed = self.change_entry(bucket_row_key(name), change).await?;
+        }
         let ChangedEntry {
             entry,
             is_written,
             coordinator,
-        } = self.change_entry(bucket_row_key(name), change).await?;
+        } = changed;
         let bucket = existing(entry.as_ref()).filter(|bucket| bucket.state == BucketState::Live);
         let bucket = bucket.ok_or(WriteError {
             state: StateChange::Unchanged,
@@ -234,7 +240,10 @@ impl CreateBucket {
             conflict: self.conflict,
             state: BucketState::Live,
             deletions,
-            access: BucketAccess::default(),
+            access: BucketAccess {
+                ownership: self.ownership.clone(),
+                ..BucketAccess::default()
+            },
         })
     }
 }

@@ -115,6 +115,11 @@ impl FormFields {
         let (file, first) = reader.into_file(policy::check(&self, now_s)?);
         names::check_key(&request.key)?;
         let headers = self.as_headers()?;
+        // Rights are judged by the request's headers, and only the fields are signed.
+        for name in ["x-amz-acl", "x-amz-storage-class"] {
+            request.head.headers.remove(name);
+        }
+        request.head.headers.extend(headers.clone());
         let body = DeclaredBody {
             length: None,
             digests: DeclaredDigests::from_headers(&headers, None)?,

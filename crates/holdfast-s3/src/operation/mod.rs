@@ -1,6 +1,7 @@
 //! What a request asks for, as types. Bucket and key stay in the [`crate::request::S3Head`].
 
 pub mod access;
+pub mod acls;
 pub mod documents;
 pub mod listings;
 pub mod objects;
@@ -49,11 +50,23 @@ pub enum S3Operation {
     ListParts(UploadName, PartsQuery),
     ListMultipartUploads(UploadsQuery),
     Access(access::AccessOperation),
+    Acl(acls::AclOperation),
     /// Reads or removes a setting that Holdfast does not have.
     Unset(Unset),
 }
 
 impl S3Operation {
+    /// The headers to store, if the operation begins a new object.
+    pub const fn new_headers(&mut self) -> Option<&mut Vec<(String, String)>> {
+        match self {
+            Self::PutObject(headers, _)
+            | Self::PostObject(headers, _)
+            | Self::CreateMultipartUpload(headers, _)
+            | Self::CopyObject(_, CopyChanges { headers, .. }, _) => Some(headers),
+            _ => None,
+        }
+    }
+
     /// Whether the operation writes one object under a condition.
     #[must_use]
     pub const fn is_conditional_write(&self) -> bool {
@@ -74,8 +87,6 @@ pub enum Unset {
     Empty(&'static str, &'static str),
     /// An error: its code, and what the bucket lacks.
     Missing(ErrorCode, &'static str),
-    /// An ACL that gives the owner full control.
-    OwnerOnly,
     Deleted,
 }
 

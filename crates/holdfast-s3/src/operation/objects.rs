@@ -105,6 +105,7 @@ pub(crate) fn delete(request: &S3Head) -> S3Result<S3Operation> {
 pub struct CopyFrom {
     pub bucket: String,
     pub key: String,
+    pub expected_owner: Option<String>,
     pub preconditions: Preconditions,
 }
 
@@ -140,6 +141,7 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     Ok(CopyFrom {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
+        expected_owner: request.header("x-amz-source-expected-bucket-owner").map(String::from),
         preconditions: Preconditions::of_copy_source(&request.head.headers),
     })
 }

@@ -1,23 +1,33 @@
 //! The names of actions, from AWS's "Required permissions for Amazon S3 API operations".
 
-/// Also those of features that Holdfast lacks, so that a policy written for AWS can be used as it is.
-const ACTIONS: &str = "AbortMultipartUpload BypassGovernanceRetention CreateBucket DeleteBucket DeleteBucketPolicy \
-    DeleteBucketWebsite DeleteObject DeleteObjectTagging DeleteObjectVersion DeleteObjectVersionTagging \
-    GetAccelerateConfiguration GetAccountPublicAccessBlock GetAnalyticsConfiguration GetBucketAcl GetBucketCORS \
-    GetBucketLocation GetBucketLogging GetBucketNotification GetBucketObjectLockConfiguration \
+/// All actions on buckets and objects in AWS's Service Authorization Reference. Also those of features
+/// that Holdfast lacks, so that a policy written for AWS can be used as it is.
+const ACTIONS: &str = "\
+    AbortMultipartUpload AllowVendedLogDeliveryForResource BypassGovernanceRetention CreateBucket \
+    CreateBucketMetadataTableConfiguration DeleteBucket DeleteBucketMetadataTableConfiguration DeleteBucketPolicy \
+    DeleteBucketWebsite DeleteObject DeleteObjectAnnotation DeleteObjectTagging DeleteObjectVersion \
+    DeleteObjectVersionAnnotation DeleteObjectVersionTagging GetAccelerateConfiguration GetAccountPublicAccessBlock \
+    GetAnalyticsConfiguration GetBucketAbac GetBucketAcl GetBucketCORS GetBucketLocation GetBucketLogging \
+    GetBucketMetadataTableConfiguration GetBucketNotification GetBucketObjectLockConfiguration \
     GetBucketOwnershipControls GetBucketPolicy GetBucketPolicyStatus GetBucketPublicAccessBlock \
     GetBucketRequestPayment GetBucketTagging GetBucketVersioning GetBucketWebsite GetEncryptionConfiguration \
     GetIntelligentTieringConfiguration GetInventoryConfiguration GetLifecycleConfiguration GetMetricsConfiguration \
-    GetObject GetObjectAcl GetObjectAttributes GetObjectLegalHold GetObjectRetention GetObjectTagging \
-    GetObjectTorrent GetObjectVersion GetObjectVersionAcl GetObjectVersionAttributes GetObjectVersionForReplication \
-    GetObjectVersionTagging GetObjectVersionTorrent GetReplicationConfiguration ListAccessPoints ListAllMyBuckets \
-    ListBucket ListBucketMultipartUploads ListBucketVersions ListMultipartUploadParts PutAccelerateConfiguration \
-    PutAnalyticsConfiguration PutBucketAcl PutBucketCORS PutBucketLogging PutBucketNotification \
-    PutBucketObjectLockConfiguration PutBucketOwnershipControls PutBucketPolicy PutBucketPublicAccessBlock \
-    PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutBucketWebsite PutEncryptionConfiguration \
-    PutIntelligentTieringConfiguration PutInventoryConfiguration PutLifecycleConfiguration PutMetricsConfiguration \
-    PutObject PutObjectAcl PutObjectLegalHold PutObjectRetention PutObjectTagging PutObjectVersionAcl \
-    PutObjectVersionTagging PutReplicationConfiguration ReplicateDelete ReplicateObject ReplicateTags RestoreObject";
+    GetObject GetObjectAcl GetObjectAnnotation GetObjectAttributes GetObjectLegalHold GetObjectRetention \
+    GetObjectTagging GetObjectTorrent GetObjectVersion GetObjectVersionAcl GetObjectVersionAnnotation \
+    GetObjectVersionAnnotationForReplication GetObjectVersionAttributes GetObjectVersionForReplication \
+    GetObjectVersionTagging GetObjectVersionTorrent GetReplicationConfiguration InitiateReplication ListAccessPoints \
+    ListAllMyBuckets ListBucket ListBucketMultipartUploads ListBucketVersions ListMultipartUploadParts \
+    ListObjectAnnotations ListObjectVersionAnnotations ListTagsForResource ObjectOwnerOverrideToBucketOwner \
+    PauseReplication PutAccelerateConfiguration PutAccountPublicAccessBlock PutAnalyticsConfiguration PutBucketAbac \
+    PutBucketAcl PutBucketCORS PutBucketLogging PutBucketNotification PutBucketObjectLockConfiguration \
+    PutBucketOwnershipControls PutBucketPolicy PutBucketPublicAccessBlock PutBucketRequestPayment PutBucketTagging \
+    PutBucketVersioning PutBucketWebsite PutEncryptionConfiguration PutIntelligentTieringConfiguration \
+    PutInventoryConfiguration PutLifecycleConfiguration PutMetricsConfiguration PutObject PutObjectAcl \
+    PutObjectAnnotation PutObjectLegalHold PutObjectRetention PutObjectTagging PutObjectVersionAcl \
+    PutObjectVersionAnnotation PutObjectVersionTagging PutReplicationConfiguration ReplicateDelete ReplicateObject \
+    ReplicateObjectAnnotation ReplicateTags RestoreObject TagResource UntagResource \
+    UpdateBucketMetadataAnnotationTableConfiguration UpdateBucketMetadataInventoryTableConfiguration \
+    UpdateBucketMetadataJournalTableConfiguration UpdateObjectEncryption";
 
 pub(crate) fn all() -> impl Iterator<Item = &'static str> {
     ACTIONS.split_ascii_whitespace()
@@ -51,6 +61,7 @@ pub fn action_of(operation: &'static str) -> &'static str {
         "DeleteBucketCors" => "PutBucketCORS",
         "DeleteBucketEncryption" => "PutEncryptionConfiguration",
         "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
+        "DeleteBucketOwnershipControls" => "PutBucketOwnershipControls",
         "DeleteBucketReplication" => "PutReplicationConfiguration",
         "DeleteBucketTagging" => "PutBucketTagging",
         "ListBucketAnalyticsConfigurations" => "GetAnalyticsConfiguration",
@@ -68,7 +79,9 @@ pub(super) fn is_on_object(action: &str) -> bool {
             action,
             "AbortMultipartUpload"
                 | "BypassGovernanceRetention"
+                | "InitiateReplication"
                 | "ListMultipartUploadParts"
+                | "ObjectOwnerOverrideToBucketOwner"
                 | "ReplicateDelete"
                 | "ReplicateTags"
         )

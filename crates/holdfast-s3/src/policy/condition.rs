@@ -7,8 +7,9 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use crate::policy::PolicyRequest;
-use crate::policy::pattern::{Pattern, Syntax};
+use crate::policy::pattern::{Budget, Pattern, Syntax};
 use crate::time::{iso_date, parse_iso_date};
+use crate::{headers, url};
 
 /// What a condition can ask of a request. Every front end knows all of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,12 +21,15 @@ pub(super) enum ConditionKey {
     Referer,
     UserAgent,
     UserId,
+    UserName,
+    PrincipalArn,
     Prefix,
     Delimiter,
     MaxKeys,
+    Header(&'static str),
 }
 
-const KEYS: [(&str, ConditionKey); 10] = [
+const KEYS: [(&str, ConditionKey); 12] = [
     ("aws:CurrentTime", ConditionKey::CurrentTime),
     ("aws:EpochTime", ConditionKey::EpochTime),
     ("aws:SecureTransport", ConditionKey::SecureTransport),
@@ -33,20 +37,59 @@ const KEYS: [(&str, ConditionKey); 10] = [
     ("aws:Referer", ConditionKey::Referer),
     ("aws:UserAgent", ConditionKey::UserAgent),
     ("aws:userid", ConditionKey::UserId),
+    ("aws:username", ConditionKey::UserName),
+    ("aws:PrincipalArn", ConditionKey::PrincipalArn),
     ("s3:prefix", ConditionKey::Prefix),
     ("s3:delimiter", ConditionKey::Delimiter),
     ("s3:max-keys", ConditionKey::MaxKeys),
 ];
 
+const COPY_SOURCE: &str = "x-amz-copy-source";
+/// With `s3:` before it, each of these headers is a key.
+const HEADERS: &str = "x-amz-acl x-amz-grant-read x-amz-grant-write x-amz-grant-read-acp x-amz-grant-write-acp \
+    x-amz-grant-full-control x-amz-object-ownership x-amz-copy-source x-amz-metadata-directive x-amz-storage-class \
+    x-amz-website-redirect-location x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id \
+    x-amz-server-side-encryption-customer-algorithm";
+
+/// The value as the operation understands it, so that no other spelling gets round a `Deny`.
+fn header_value<'a>(name: &str, request: &PolicyRequest<'a>) -> Option<Cow<'a, str>> {
+    let value = headers::value(request.headers?, name).filter(|value| !value.is_empty())?;
+    Some(match name {
+        "x-amz-acl" => value.to_ascii_lowercase().into(),
+        "x-amz-storage-class" => value.to_ascii_uppercase().into(),
+        COPY_SOURCE => {
+            let path = url::decode(value.split("?versionId=").next()?).ok()?;
+            path.trim_start_matches('/').to_owned().into()
+        }
+        _ => value,
+    })
+}
+
 impl ConditionKey {
     pub(super) fn parse(name: &str) -> Result<Self, String> {
         let known = KEYS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        known.map(|(_, key)| *key).ok_or_else(|| {
+        let is_named = |header: &&str| name.eq_ignore_ascii_case(&format!("s3:{header}"));
+        let header = || HEADERS.split(' ').find(is_named).map(Self::Header);
+        known.map(|(_, key)| *key).or_else(header).ok_or_else(|| {
             format!(
-                "the key {name} is not implemented; there are {}",
+                "the key {name} is not implemented; there are {} and headers such as s3:x-amz-acl",
                 KEYS.map(|(name, _)| name).join(", ")
             )
         })
+    }
+
+    /// A value of a policy, spelt as [`Self::value`] spells it.
+    fn normalized(self, value: &str) -> Cow<'_, str> {
+        match (
+            self,
+            value
+                .strip_prefix("arn:aws:iam::")
+                .and_then(|rest| rest.split_once(':')),
+        ) {
+            (Self::PrincipalArn, Some((_account, path))) => ["arn:aws:iam:::", path].concat().into(),
+            (Self::Header(COPY_SOURCE), _) => value.trim_start_matches('/').into(),
+            _ => value.into(),
+        }
     }
 
     pub(super) fn value<'a>(self, request: &PolicyRequest<'a>) -> Option<Cow<'a, str>> {
@@ -58,6 +101,14 @@ impl ConditionKey {
             Self::Referer => request.referer?.into(),
             Self::UserAgent => request.user_agent?.into(),
             Self::UserId => request.principal?.into(),
+            Self::UserName => request.user?.into(),
+            Self::PrincipalArn => match request.role {
+                Some(role) => ["arn:aws:iam:::role/", role].concat().into(),
+                None => ["arn:aws:iam:::user/", request.user.or(request.principal)?]
+                    .concat()
+                    .into(),
+            },
+            Self::Header(name) => header_value(name, request)?,
             Self::Prefix => request.listing?.prefix.into(),
             Self::Delimiter => Some(request.listing?.delimiter)
                 .filter(|delimiter| !delimiter.is_empty())?
@@ -99,14 +150,17 @@ impl Condition {
             "StringNotEquals"
             | "StringNotEqualsIgnoreCase"
             | "StringNotLike"
+            | "ArnNotEquals"
+            | "ArnNotLike"
             | "NumericNotEquals"
             | "DateNotEquals"
             | "NotIpAddress" => base.replace("Not", ""),
             _ => base.to_owned(),
         };
+        let key = ConditionKey::parse(key)?;
         let tests = values
             .iter()
-            .map(|value| Test::parse(&positive, value, has_variables))
+            .map(|value| Test::parse(&positive, &key.normalized(value), has_variables))
             .collect::<Result<Vec<_>, _>>()?;
         let is_negated = positive != base;
         // Every key has one value at most, so the operators for sets differ only where it has none.
@@ -117,16 +171,22 @@ impl Condition {
             _ => return Err(format!("there is no operator {operator}")),
         };
         Ok(Self {
-            key: ConditionKey::parse(key)?,
+            key,
             tests,
             is_negated,
             if_missing: if_missing || base != name,
         })
     }
 
-    pub(super) fn holds(&self, request: &PolicyRequest<'_>) -> bool {
+    /// Whether it asks about a header that only the first request of an upload has.
+    pub(super) fn is_on_new_object(&self) -> bool {
+        matches!(self.key, ConditionKey::Header(name) if name != COPY_SOURCE)
+    }
+
+    pub(super) fn holds(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
         self.key.value(request).map_or(self.if_missing, |value| {
-            self.tests.iter().any(|test| test.passes(&value, request)) != self.is_negated
+            let passes = |test: &Test| budget.spend(1 + value.len() / 16) && test.passes(&value, request, budget);
+            self.tests.iter().any(passes) != self.is_negated
         })
     }
 
@@ -134,7 +194,9 @@ impl Condition {
     pub(super) fn excludes_strangers(&self) -> bool {
         let is_narrow = |test: &Test| match (self.key, test) {
             (ConditionKey::SourceIp, Test::Within(network)) => network.prefix_len() >= network.max_prefix_len() / 4,
-            (ConditionKey::UserId, Test::Like(pattern)) => pattern.is_fixed(),
+            (ConditionKey::UserId | ConditionKey::UserName | ConditionKey::PrincipalArn, Test::Like(pattern)) => {
+                pattern.is_fixed()
+            }
             _ => false,
         };
         !self.is_negated && !self.if_missing && self.tests.iter().all(is_narrow)
@@ -151,11 +213,13 @@ impl Test {
                 .map_err(|_| invalid("true or false"))
         };
         let order = match operator {
-            "StringEquals" | "StringLike" => {
+            "ArnEquals" | "ArnLike" if !value.starts_with("arn:") && value != "*" => return Err(invalid("an ARN")),
+            // As in AWS, `ArnEquals` has wildcards, too.
+            "StringEquals" | "StringLike" | "ArnEquals" | "ArnLike" => {
                 return Pattern::parse(
                     value,
                     Syntax {
-                        has_wildcards: operator == "StringLike",
+                        has_wildcards: operator != "StringEquals",
                         has_variables,
                     },
                 )
@@ -188,9 +252,9 @@ impl Test {
         Ok(Self::Compared(fits, bound))
     }
 
-    fn passes(&self, value: &str, request: &PolicyRequest<'_>) -> bool {
+    fn passes(&self, value: &str, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
         match self {
-            Self::Like(pattern) => pattern.matches(value, request),
+            Self::Like(pattern) => pattern.matches(value, request, budget),
             Self::AnyCase(lower) => value.to_lowercase() == *lower,
             Self::Compared(fits, bound) => number_or_date(value).is_some_and(|number| fits(number.cmp(bound))),
             Self::Within(network) => value.parse::<IpAddr>().is_ok_and(|address| network.contains(&address)),

@@ -14,8 +14,10 @@ mod tests;
 
 use std::net::IpAddr;
 
+use http::HeaderMap;
+
 use crate::policy::condition::Condition;
-use crate::policy::pattern::Pattern;
+use crate::policy::pattern::{Budget, Pattern};
 
 pub use actions::action_of;
 
@@ -31,6 +33,8 @@ pub enum PolicyHolder<'a> {
 pub struct PolicyRequest<'a> {
     /// The id of the access key. `None`: the request is not signed.
     pub principal: Option<&'a str>,
+    pub user: Option<&'a str>,
+    pub role: Option<&'a str>,
     /// Without `s3:`, such as `GetObject`.
     pub action: &'a str,
     /// `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
@@ -41,6 +45,9 @@ pub struct PolicyRequest<'a> {
     pub now_s: u64,
     pub referer: Option<&'a str>,
     pub user_agent: Option<&'a str>,
+    pub headers: Option<&'a HeaderMap>,
+    /// It adds a part or completes an upload, whose headers were judged when the upload began.
+    pub continues_upload: bool,
 }
 
 /// What a listing asks for. A listing without a prefix has the empty one, so that no client gets
@@ -89,7 +96,9 @@ enum Principal {
     Everybody,
     /// A cluster is one account. As in AWS, to allow the account leaves it to the keys' own policies.
     Account,
-    Key(String),
+    /// The name of a user, or the id of a key.
+    User(String),
+    Role(String),
 }
 
 impl<T> Element<T> {
@@ -99,42 +108,58 @@ impl<T> Element<T> {
 }
 
 impl Statement {
-    fn is_about(&self, principal: Option<&str>) -> bool {
+    fn is_about(&self, request: &PolicyRequest<'_>) -> bool {
         self.principals.has(|listed| match listed {
             Principal::Everybody => true,
             Principal::Account => {
-                principal.is_some() && self.effect == Permission::Denied && !self.principals.is_negated
+                request.principal.is_some() && self.effect == Permission::Denied && !self.principals.is_negated
             }
-            Principal::Key(id) => principal == Some(id),
+            Principal::User(name) => request.principal == Some(name) || request.user == Some(name),
+            Principal::Role(name) => request.role == Some(name),
         })
     }
 
-    fn applies(&self, request: &PolicyRequest<'_>) -> bool {
+    fn applies(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
+        let holds = |condition: &Condition| {
+            if request.continues_upload && condition.is_on_new_object() {
+                self.effect == Permission::Allowed
+            } else {
+                condition.holds(request, budget)
+            }
+        };
         self.actions.has(|action| *action == request.action)
-            && self.is_about(request.principal)
-            && self.resources.has(|pattern| pattern.matches(request.resource, request))
-            && self.conditions.iter().all(|condition| condition.holds(request))
+            && self.is_about(request)
+            && self
+                .resources
+                .has(|pattern| pattern.matches(request.resource, request, budget))
+            && self.conditions.iter().all(holds)
     }
 }
 
 impl AccessPolicy {
     pub fn permission(&self, request: &PolicyRequest<'_>) -> Permission {
-        let applying = self.statements.iter().filter(|statement| statement.applies(request));
-        applying
-            .map(|statement| statement.effect)
-            .max()
-            .unwrap_or(Permission::Unstated)
+        let budget = Budget::default();
+        let applying = self
+            .statements
+            .iter()
+            .filter(|statement| statement.applies(request, &budget));
+        let greatest = applying.map(|statement| statement.effect).max();
+        // The statement that was not matched to its end may be a `Deny`.
+        if budget.is_spent() {
+            return Permission::Denied;
+        }
+        greatest.unwrap_or(Permission::Unstated)
     }
 
     /// Whether the policy allows something to strangers, from almost any address.
     pub fn is_public(&self) -> bool {
-        self.allowing(None)
+        self.allowing(&PolicyRequest::default())
             .any(|statement| !statement.conditions.iter().any(Condition::excludes_strangers))
     }
 
     /// Whether the policy may allow something in the bucket that is the request's resource.
     pub fn opens_bucket(&self, request: &PolicyRequest<'_>) -> bool {
-        self.allowing(request.principal).any(|statement| {
+        self.allowing(request).any(|statement| {
             !statement.resources.is_negated
                 && statement
                     .resources
@@ -142,15 +167,15 @@ impl AccessPolicy {
         })
     }
 
-    /// The ids of the access keys that the policy names.
-    pub fn named_keys(&self) -> Vec<String> {
+    /// The users and the ids of access keys that the policy names.
+    pub fn named_users(&self) -> Vec<String> {
         let principals = self
             .statements
             .iter()
             .flat_map(|statement| &statement.principals.listed);
         principals
             .filter_map(|principal| {
-                if let Principal::Key(id) = principal {
+                if let Principal::User(id) = principal {
                     Some(id.clone())
                 } else {
                     None
@@ -159,9 +184,9 @@ impl AccessPolicy {
             .collect()
     }
 
-    fn allowing(&self, principal: Option<&str>) -> impl Iterator<Item = &Statement> {
+    fn allowing(&self, request: &PolicyRequest<'_>) -> impl Iterator<Item = &Statement> {
         self.statements
             .iter()
-            .filter(move |statement| statement.effect == Permission::Allowed && statement.is_about(principal))
+            .filter(move |statement| statement.effect == Permission::Allowed && statement.is_about(request))
     }
 }

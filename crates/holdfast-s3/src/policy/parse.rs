@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::error::{ErrorCode, S3Result};
 use crate::limits::POLICY_BYTES_MAX;
 use crate::policy::condition::Condition;
-use crate::policy::pattern::{Pattern, Syntax};
+use crate::policy::pattern::{Budget, Pattern, Syntax};
 use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Principal, Statement, actions};
 
 type Members = Map<String, Value>;
@@ -120,7 +120,7 @@ fn element<T>(given: &mut Members, name: &str, parse: impl FnOnce(Value) -> Pars
 }
 
 fn principals(value: Value) -> Parsed<Vec<Principal>> {
-    const FORMS: &str = r#"a principal is "*" or {"AWS": "arn:aws:iam:::user/ACCESS-KEY-ID"}"#;
+    const FORMS: &str = r#"a principal is "*" or {"AWS": "arn:aws:iam:::user/USER-OR-ACCESS-KEY-ID"}"#;
     if value == "*" {
         return Ok(vec![Principal::Everybody]);
     }
@@ -129,10 +129,12 @@ fn principals(value: Value) -> Parsed<Vec<Principal>> {
     let principal = |name: &String| match name.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':')) {
         None => (name == "*").then_some(Principal::Everybody),
         Some((_, "root")) => Some(Principal::Account),
-        Some((_, user)) => user
-            .strip_prefix("user/")
-            .filter(|id| !id.is_empty() && !id.contains(['*', '?', '/', '$']))
-            .map(|id| Principal::Key(id.into())),
+        Some((_, path)) => match path.split_once('/')? {
+            (_, name) if name.is_empty() || name.contains(['*', '?', '/', '$']) => None,
+            ("user", name) => Some(Principal::User(name.into())),
+            ("role", name) => Some(Principal::Role(name.into())),
+            _ => None,
+        },
     };
     names
         .iter()
@@ -155,7 +157,7 @@ fn matching_actions(value: Value) -> Parsed<Vec<&'static str>> {
         )?;
         let mut found = names
             .iter()
-            .filter(|(name, _)| pattern.matches(name, &PolicyRequest::default()))
+            .filter(|(name, _)| pattern.matches(name, &PolicyRequest::default(), &Budget::default()))
             .peekable();
         found
             .peek()

@@ -2,7 +2,9 @@
 //!
 //! **Invariant**: the value of a variable is only text. A `*` in it is no wildcard.
 //!
-//! **Weak**: at worst a match costs the product of both lengths.
+//! At worst a match costs the product of both lengths, so it is paid from a [`Budget`].
+
+use std::cell::Cell;
 
 use crate::policy::PolicyRequest;
 use crate::policy::condition::ConditionKey;
@@ -16,6 +18,25 @@ enum Piece {
     Variable(ConditionKey),
     OneCharacter,
     Anything,
+}
+
+/// Steps that one policy may take for one request. Usual policies take a few dozen.
+const STEPS_MAX: usize = 100_000;
+
+/// Counts the steps that were taken.
+#[derive(Default)]
+pub(super) struct Budget(Cell<usize>);
+
+impl Budget {
+    /// Returns whether the steps may be taken.
+    pub(super) fn spend(&self, steps: usize) -> bool {
+        self.0.set(self.0.get() + steps);
+        !self.is_spent()
+    }
+
+    pub(super) const fn is_spent(&self) -> bool {
+        self.0.get() > STEPS_MAX
+    }
 }
 
 /// What is special in a pattern.
@@ -73,8 +94,8 @@ impl Pattern {
         }
     }
 
-    pub(super) fn matches(&self, text: &str, request: &PolicyRequest<'_>) -> bool {
-        matches(&self.0, text, request)
+    pub(super) fn matches(&self, text: &str, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
+        matches(&self.0, text, request, budget)
     }
 
     /// Whether what stands before the first slash matches the name of a bucket.
@@ -85,17 +106,20 @@ impl Pattern {
             {
                 return name
                     .strip_suffix(end)
-                    .is_some_and(|start| matches(&self.0[..at], start, request));
+                    .is_some_and(|start| matches(&self.0[..at], start, request, &Budget::default()));
             }
         }
-        self.matches(name, request)
+        self.matches(name, request, &Budget::default())
     }
 }
 
 /// After a mismatch, the last `*` takes one more character. Earlier ones never need to.
-fn matches(pieces: &[Piece], mut text: &str, request: &PolicyRequest<'_>) -> bool {
+fn matches(pieces: &[Piece], mut text: &str, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
     let (mut at, mut last_star) = (0, None);
-    loop {
+    while budget.spend(1) {
+        if let [Piece::Anything, Piece::Text(end)] = &pieces[at..] {
+            return text.ends_with(end.as_str());
+        }
         let rest = match pieces.get(at) {
             None if text.is_empty() => return true,
             None => None,
@@ -105,8 +129,14 @@ fn matches(pieces: &[Piece], mut text: &str, request: &PolicyRequest<'_>) -> boo
                 Some(text)
             }
             Some(Piece::OneCharacter) => without_first(text),
-            Some(Piece::Text(fixed)) => text.strip_prefix(fixed.as_str()),
-            Some(Piece::Variable(key)) => key.value(request).and_then(|value| text.strip_prefix(&*value)),
+            Some(Piece::Text(fixed)) => {
+                budget.spend(fixed.len() / 64);
+                text.strip_prefix(fixed.as_str())
+            }
+            Some(Piece::Variable(key)) => key
+                .value(request)
+                .filter(|value| budget.spend(value.len()))
+                .and_then(|value| text.strip_prefix(&*value)),
         };
         let again = || last_star.and_then(|(star, from)| Some((star, without_first(from)?)));
         let Some(next) = rest.map(|rest| (at + 1, rest)).or_else(again) else {
@@ -114,6 +144,7 @@ fn matches(pieces: &[Piece], mut text: &str, request: &PolicyRequest<'_>) -> boo
         };
         (at, text) = next;
     }
+    false
 }
 
 fn without_first(text: &str) -> Option<&str> {

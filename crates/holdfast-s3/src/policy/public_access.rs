@@ -1,6 +1,6 @@
-//! The public access block of a bucket: four switches that guard against a public policy.
+//! The public access block of a bucket: four switches that guard against public policies and ACLs.
 
-/// The elements of the document, from the lowest bit on. Holdfast takes no public ACL in any case.
+/// The elements of the document, from the lowest bit on.
 pub(crate) const SWITCHES: [&str; 4] = [
     "BlockPublicAcls",
     "IgnorePublicAcls",
@@ -15,6 +15,16 @@ pub struct PublicAccessBlock(pub u8);
 impl PublicAccessBlock {
     pub(crate) const fn is_on(self, switch: usize) -> bool {
         self.0 >> switch & 1 == 1
+    }
+
+    /// Whether a public ACL may not be set.
+    pub const fn blocks_public_acls(self) -> bool {
+        self.is_on(0)
+    }
+
+    /// Whether grants to everybody, and to every key, have no effect.
+    pub const fn ignores_public_acls(self) -> bool {
+        self.is_on(1)
     }
 
     /// Whether a public policy may not be set.

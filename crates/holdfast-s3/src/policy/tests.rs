@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Permission::{Allowed, Denied, Unstated};
-use super::pattern::{Pattern, Syntax};
+use super::pattern::{Budget, Pattern, Syntax};
 use super::ready_made::{KeyRight, KeyScope, public_read};
 use super::{AccessPolicy, ListingScope, PolicyHolder, PolicyRequest, action_of, actions};
 use crate::error::S3Result;
@@ -66,6 +66,7 @@ fn a_statement_applies_if_all_its_elements_do() {
         ),
         (json!({"Principal": user("user/KEY")}), Allowed),
         (json!({"Principal": user("user/OTHER")}), Unstated),
+        (json!({"Principal": user("role/KEY")}), Unstated),
         (json!({"Principal": user("root")}), Unstated),
         (json!({"Effect": "Deny", "Principal": user("root")}), Denied),
         (
@@ -118,6 +119,21 @@ fn conditions_hold_and_make_a_policy_private() {
         ),
         ("NumericGreaterThan", "aws:EpochTime", json!(9), true, true),
         ("StringEquals", "aws:userid", json!("K*"), false, false),
+        (
+            "ArnEquals",
+            "aws:PrincipalArn",
+            json!("arn:aws:iam::1:user/KEY"),
+            true,
+            false,
+        ),
+        (
+            "ArnNotLike",
+            "aws:PrincipalArn",
+            json!("arn:aws:iam::*:user/*"),
+            false,
+            true,
+        ),
+        ("StringEquals", "aws:username", json!("KEY"), false, false),
         ("StringLike", "aws:userid", json!("K*"), true, true),
         ("StringEqualsIfExists", "aws:userid", json!("KEY"), true, true),
         ("StringEqualsIgnoreCase", "aws:UserAgent", json!("tool/*"), true, true),
@@ -250,10 +266,27 @@ fn all_short_patterns_match_as_defined() {
         .unwrap();
         for word in words("ab") {
             assert_eq!(
-                pattern.matches(&word, &get("")),
+                pattern.matches(&word, &get(""), &Budget::default()),
                 defined(text.as_bytes(), word.as_bytes()),
                 "{text} {word}"
             );
         }
+    }
+}
+
+/// A team chooses both its policy and its requests, and could once keep a core busy with them.
+#[test]
+fn a_match_that_takes_too_long_denies() {
+    let condition = json!({"StringLike": {"aws:Referer": format!("*{}b", "a?".repeat(5_000))}});
+    let policy = policy(&[json!({}), json!({"Effect": "Deny", "Condition": condition})]).unwrap();
+    for (length, expected) in [(100, Allowed), (30_000, Denied)] {
+        let referer = "a".repeat(length);
+        assert_eq!(
+            policy.permission(&PolicyRequest {
+                referer: Some(&referer),
+                ..get("photos/a")
+            }),
+            expected
+        );
     }
 }

@@ -81,20 +81,13 @@ pub fn list<'a>(account: &Account, query: &BucketsQuery, all: impl Iterator<Item
     })
 }
 
-pub fn unset(account: &Account, bucket: &str, answer: Unset) -> S3Result<S3Response> {
+pub fn unset(bucket: &str, answer: Unset) -> S3Result<S3Response> {
     match answer {
         Unset::Empty(root, content) => Ok(document(root, |xml| xml.markup(content))),
         Unset::Missing(code, what) => Err(code
             .because(format!("The bucket has no {what}."))
             .with("BucketName", bucket)),
         Unset::Deleted => Ok(empty(StatusCode::NO_CONTENT)),
-        Unset::OwnerOnly => Ok(document("AccessControlPolicy", |xml| {
-            xml.owner(account);
-            xml.markup("<AccessControlList><Grant>");
-            xml.markup(r#"<Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser">"#);
-            xml.account(account);
-            xml.markup("</Grantee><Permission>FULL_CONTROL</Permission></Grant></AccessControlList>");
-        })),
     }
 }
 

@@ -18,6 +18,8 @@ pub struct ListingPage<'a, T> {
 pub struct ObjectSummary<'a> {
     pub key: &'a str,
     pub etag: &'a str,
+    /// `None`: the owner of the bucket.
+    pub owner: Option<&'a str>,
     pub size: u64,
     pub modified_ms: u64,
     pub checksum: Option<(Algorithm, ChecksumType)>,
@@ -83,7 +85,10 @@ pub fn objects(
                     checksum_names(xml, object.checksum);
                     xml.value("Size", object.size);
                     if !matches!(query.style, Style::V2 { with_owner: false, .. }) {
-                        xml.owner(account);
+                        match object.owner {
+                            Some(user) => xml.element("Owner", |xml| xml.user(user)),
+                            None => xml.owner(account),
+                        }
                     }
                     xml.storage_class();
                 },

@@ -1,5 +1,6 @@
 //! Writes answers: types in, status, headers and XML out.
 
+pub mod acls;
 pub mod buckets;
 pub mod listings;
 pub mod reads;
@@ -20,11 +21,13 @@ pub type S3Response = Response<Bytes>;
 /// Every XML document begins with this.
 pub const XML_DECLARATION: &str = xml::DECLARATION;
 
-/// A cluster is one account in one region.
+/// An owner of buckets, in the cluster's region.
 #[derive(Clone, Debug)]
 pub struct Account {
-    /// The canonical user id.
+    /// The canonical id of the cluster.
     pub id: String,
+    /// `None`: the cluster itself.
+    pub user: Option<std::sync::Arc<str>>,
     pub region: String,
 }
 
@@ -106,7 +109,15 @@ impl XmlWriter {
         );
     }
 
+    fn user(&mut self, name: &str) {
+        self.text("ID", name);
+        self.text("DisplayName", name);
+    }
+
     fn account(&mut self, account: &Account) {
+        if let Some(user) = &account.user {
+            return self.user(user);
+        }
         self.text("ID", &account.id);
         self.markup("<DisplayName>holdfast</DisplayName>");
     }

@@ -18,7 +18,7 @@ use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::operation::{S3Operation, Unset};
 use crate::request::S3Head;
-pub use rows::PUT_OBJECT;
+pub use rows::{EXPECTED_OWNER, PUT_OBJECT};
 use rows::{HEADERS, MISSING_FEATURES, PARAMETERS, ROWS, SUB_RESOURCES, WITHOUT_EFFECT};
 
 /// An operation of S3 that Holdfast answers.
@@ -164,6 +164,8 @@ impl OperationRow {
             Ok(())
         } else if lists(self.refused, name, value) {
             Err(S3Error::not_implemented(&format!("{} with {name}", self.name)).with("Header", name))
+        } else if name == EXPECTED_OWNER {
+            Ok(())
         } else {
             refuse_unkept(name, value)
         }

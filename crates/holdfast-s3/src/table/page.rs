@@ -1,6 +1,6 @@
 //! Makes the table in docs/s3.md, and fails when that page is out of date.
 
-use super::rows::{MISSING_FEATURES, ROWS, SUB_RESOURCES, WITHOUT_EFFECT};
+use super::rows::{EXPECTED_OWNER, MISSING_FEATURES, ROWS, SUB_RESOURCES, WITHOUT_EFFECT};
 use super::{OperationRow, lists};
 
 const BEGIN: &str = "<!-- table begins -->\n";
@@ -21,9 +21,9 @@ fn cells(row: &OperationRow) -> String {
 fn the_manual_shows_the_table() {
     let mut table = "| operation | kept | without effect | refused |\n|---|---|---|---|\n".to_owned();
     table += &format!(
-        "| every operation |  | {} | {} |\n",
+        "| every operation | `{EXPECTED_OWNER}` | {} | {} |\n",
         cell(&[WITHOUT_EFFECT]),
-        cell(&[MISSING_FEATURES])
+        cell(&[&MISSING_FEATURES.replace(EXPECTED_OWNER, "")])
     );
     for alike in ROWS.chunk_by(|a, b| cells(a) == cells(b)) {
         let names: Vec<&str> = alike.iter().map(|row| row.name).collect();

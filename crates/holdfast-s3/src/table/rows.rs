@@ -6,9 +6,9 @@ use super::{OperationRow, Parser, Target};
 use crate::body::BodyKind;
 use crate::error::ErrorCode;
 use crate::error::S3Result;
-use crate::operation::Unset::{Deleted, Empty, Missing, OwnerOnly};
+use crate::operation::Unset::{Deleted, Empty, Missing};
 use crate::operation::access::{self, AccessOperation};
-use crate::operation::{S3Operation, Unset, documents, listings, objects};
+use crate::operation::{S3Operation, Unset, acls, documents, listings, objects};
 use crate::request::S3Head;
 
 /// Parameters that name an operation.
@@ -26,11 +26,13 @@ pub(super) const PARAMETERS: &str = "annotation-prefix annotationName bucket-reg
 pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
     x-amz-acl=bucket-owner-read x-amz-storage-class= x-amz-storage-class=STANDARD x-amz-tagging= \
     x-amz-request-payer x-amz-security-token";
-/// Headers that ask for features which Holdfast does not have.
+/// Headers that ask for features which Holdfast does not have, unless a row keeps them.
 pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
     x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
     x-amz-bucket-* x-amz-bypass-governance-retention x-amz-mfa x-amz-write-offset-bytes \
     x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner";
+/// Every operation on an existing bucket keeps this header.
+pub const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 /// All other `x-amz-` headers that S3 defines for an operation.
 pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-confirm-remove-self-bucket-access \
     x-amz-copy-source* x-amz-create-session-mode x-amz-fwd-* x-amz-max-parts x-amz-meta-* x-amz-metadata-directive \
@@ -42,12 +44,15 @@ pub(super) const HEADERS: &str = "x-amz-checksum-* x-amz-client-token x-amz-conf
 const METADATA: &str = "cache-control content-disposition content-encoding content-language content-type expires \
     x-amz-meta-* x-amz-website-redirect-location";
 const CHECKSUMS: &str = "content-md5 x-amz-checksum-crc* x-amz-checksum-sha* x-amz-checksum-md5 x-amz-checksum-xxhash*";
+const ACL: &str = "x-amz-acl x-amz-grant-read x-amz-grant-write x-amz-grant-read-acp x-amz-grant-write-acp \
+    x-amz-grant-full-control";
+const GRANTS: &str = "ID URI EmailAddress Permission";
 const ALGORITHM: &str = "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm";
 const CONDITIONS: &str = "if-match if-none-match if-modified-since if-unmodified-since";
 const ETAG_CONDITIONS: &str = "if-match if-none-match";
 /// A put of a range would replace the whole object by that range (RFC 9110 §14.5).
 const NOT_ON_WRITES: &str = "if-modified-since if-unmodified-since content-range";
-const SOURCE: &str = "x-amz-copy-source-if-*";
+const SOURCE: &str = "x-amz-copy-source-if-* x-amz-source-expected-bucket-owner";
 const READ: &[&str] = &[
     CONDITIONS,
     "range if-range partNumber versionId response-* x-amz-checksum-mode",
@@ -62,7 +67,7 @@ const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configura
 
 pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
     .with_body(BodyKind::Data)
-    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM, ETAG_CONDITIONS])
+    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM, ETAG_CONDITIONS, ACL])
     .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive"])
     .refuses(NOT_ON_WRITES);
 
@@ -70,7 +75,7 @@ pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objec
 #[rustfmt::skip]
 pub(crate) const ROWS: &[OperationRow] = &[
     row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
-        .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type"])
+        .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type", ACL])
         .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm"])
         .refuses(CONDITIONS),
     row("UploadPartCopy", ("PUT", Object, "uploadId x-amz-copy-source"), objects::copy_part)
@@ -89,7 +94,9 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
         .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]).ignores(&["max-keys"]),
 
-    of_object("GetObjectAcl", "GET", "acl", OwnerOnly),
+    row("GetObjectAcl", ("GET", Object, "acl"), acls::get).keeps(&["versionId"]),
+    document("PutObjectAcl", ("PUT", Object, "acl"), acls::put)
+        .keeps(&["versionId", CHECKSUMS, ALGORITHM, ACL, GRANTS]).ignores(&["DisplayName"]).refuses(CONDITIONS),
     of_object("GetObjectTagging", "GET", "tagging", Empty("Tagging", "<TagSet></TagSet>")),
     of_object("DeleteObjectTagging", "DELETE", "tagging", Deleted),
     of_object("GetObjectRetention", "GET", "retention", NO_LOCK),
@@ -99,7 +106,7 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("GetObject", ("GET", Object, ""), objects::read).keeps(READ),
     row("HeadObject", ("HEAD", Object, ""), objects::read).keeps(READ),
     row("CopyObject", ("PUT", Object, "x-amz-copy-source"), objects::copy)
-        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm", ETAG_CONDITIONS])
+        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm", ETAG_CONDITIONS, ACL])
         .ignores(&["x-amz-tagging-directive=COPY x-amz-tagging-directive=REPLACE",
             "x-amz-object-annotation-directive=COPY x-amz-object-annotation-directive=EXCLUDE"])
         .refuses(NOT_ON_WRITES),
@@ -125,15 +132,20 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("DeletePublicAccessBlock", ("DELETE", Bucket, "publicAccessBlock"),
         |_| access::of(AccessOperation::SetBlock(None))),
 
-    get("GetBucketAcl", "acl", OwnerOnly),
+    document("PutBucketAcl", ("PUT", Bucket, "acl"), acls::put)
+        .keeps(&[CHECKSUMS, ALGORITHM, ACL, GRANTS]).ignores(&["DisplayName"]),
+    document("PutBucketOwnershipControls", ("PUT", Bucket, "ownershipControls"), acls::put_ownership)
+        .keeps(&[CHECKSUMS, ALGORITHM, "ObjectOwnership"]),
+    row("GetBucketAcl", ("GET", Bucket, "acl"), acls::get),
+    row("GetBucketOwnershipControls", ("GET", Bucket, "ownershipControls"), acls::get_ownership),
+    row("DeleteBucketOwnershipControls", ("DELETE", Bucket, "ownershipControls"), acls::delete_ownership),
+
     get("GetBucketVersioning", "versioning", Empty("VersioningConfiguration", "")),
     get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
     get("GetBucketNotificationConfiguration", "notification", Empty("NotificationConfiguration", "")),
     get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
     get("GetBucketRequestPayment", "requestPayment",
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
-    get("GetBucketOwnershipControls", "ownershipControls",
-        Empty("OwnershipControls", "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>")),
     get("GetBucketLifecycleConfiguration", "lifecycle", Missing(ErrorCode::NoSuchLifecycleConfiguration, "lifecycle")),
     get("GetBucketTagging", "tagging", Missing(ErrorCode::NoSuchTagSet, "tags")),
     get("GetBucketCors", "cors", Missing(ErrorCode::NoSuchCORSConfiguration, "CORS configuration")),
@@ -164,15 +176,14 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
         .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
-        .keeps(&["LocationConstraint x-holdfast-mode", CHECKSUMS, ALGORITHM])
-        .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-object-ownership=BucketOwnerEnforced",
-            "x-amz-bucket-namespace=global"])
-        .refuses("Location Bucket Tags"),
+        .keeps(&["LocationConstraint x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM])
+        .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-bucket-namespace=global"])
+        .refuses("Location Bucket Tags x-amz-expected-bucket-owner"),
     row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
     row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),
     row("ListBuckets", ("GET", Service, ""), listings::buckets)
         .keeps(&["prefix max-buckets continuation-token bucket-region"]).ignores(&["delimiter max-keys"])
-        .refuses("max-directory-buckets"),
+        .refuses("max-directory-buckets x-amz-expected-bucket-owner"),
 ];
 
 /// Method, target and selectors.

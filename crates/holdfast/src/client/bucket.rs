@@ -17,6 +17,7 @@ use crate::client::rest::{RestClient, number, text};
 use crate::client::s3::{S3Client, S3Request};
 use crate::client::s3_response::not_strict;
 use crate::client::uri::HfUri;
+use crate::client::users::{self, BucketOwnerArgs};
 use crate::failure::{Changes, Failure};
 
 const MODE_HEADER: &str = "x-holdfast-mode";
@@ -64,6 +65,7 @@ pub enum BucketCommand {
         rest: RestArgs,
     },
     Policy(BucketPolicyArgs),
+    Owner(BucketOwnerArgs),
     Orphans(OrphansArgs),
 }
 
@@ -145,6 +147,7 @@ pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     match command {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
         BucketCommand::Policy(args) => bucket_policy::run(args, json).await,
+        BucketCommand::Owner(args) => users::bucket_owner(args, json).await,
         BucketCommand::Orphans(args) => orphans::run(args, json).await,
     }
 }
@@ -161,11 +164,12 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     out.line(format!("objects  {}", number(&answer, "objects")), || json!(null))?;
     let bytes = number(&answer, "bytes");
     out.line(format!("bytes    {bytes} ({})", show_bytes(bytes)), || json!(null))?;
-    for name in ["owner", "created", "conflict", "mode"] {
+    for name in ["owner", "user", "created", "conflict", "mode"] {
         if let Some(value) = text(&answer, name) {
             out.line(format!("{name:8} {value}"), || json!(null))?;
         }
     }
+    out.line(format!("acls     {}", users::acls_in_words(&answer)), || json!(null))?;
     if answer["public"] == true {
         out.line("public   yes", || json!(null))?;
     }

@@ -112,7 +112,7 @@ async fn set(rest: &RestClient, args: &BucketPolicyArgs, policy: &str, opened: &
     outcome.map_err(|refused| refused.failure)
 }
 
-fn confirm(warning: &str) -> Result<(), Failure> {
+pub fn confirm(warning: &str) -> Result<(), Failure> {
     if !stdin().is_terminal() || !stderr().is_terminal() {
         return Err(Failure::usage(warning, "add --yes if you mean that"));
     }

@@ -101,7 +101,7 @@ pub struct KeyRightsArgs {
     id: String,
     #[command(flatten)]
     limits: KeyLimitArgs,
-    /// Remove the key's policy, so that it has all rights in all buckets
+    /// Remove the key's policy, so that it has all rights in all buckets, or in those of its user
     #[arg(long, conflicts_with_all = ["rights", "bucket", "prefix", "until", "policy"])]
     all: bool,
     #[command(flatten)]
@@ -133,9 +133,10 @@ pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure>
         }
     };
     let policy = text(&key, "policy");
+    let whose = text(&key, "user").map(|user| format!(" of {user}")).unwrap_or_default();
     out.lines(
         policy.map_or_else(
-            || format!("{id} has no policy: it has all rights in all buckets"),
+            || format!("{id} has no policy: it has all rights in all buckets{whose}"),
             policy_file::indented,
         ),
         || json!({ "access_key_id": id, "policy": policy }),

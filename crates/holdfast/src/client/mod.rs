@@ -43,3 +43,4 @@ pub mod sync;
 pub mod transfer;
 pub mod upload;
 pub mod uri;
+mod users;

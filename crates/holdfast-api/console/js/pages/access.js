@@ -3,10 +3,11 @@
 import { get, send } from "../api.js";
 import { confirm, field, h, put } from "../dom.js";
 import { problemSheet, say } from "../notice.js";
+import { ownershipSheet } from "../ownership.js";
 import { inWords, policyInput } from "../policy.js";
 import { paths } from "../router.js";
 
-export async function show(main, { name, signal }) {
+export async function show(main, { name, session, signal }) {
   const path = `/v1/buckets/${encodeURIComponent(name)}/policy`;
   const asked = h("div", { class: "new" });
 
@@ -43,8 +44,9 @@ export async function show(main, { name, signal }) {
     const prefix = h("input", { placeholder: "all objects", autocapitalize: "none" });
     put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), " / Access"),
       isPublic && h("span", { class: "tag watch" }, "public")), put(asked),
-    h("section", { class: "sheet stack" }, policy ? inWords(policy) : h("p", {}, "This bucket has no policy. Every request needs a key."),
+    h("section", { class: "sheet stack" }, policy ? inWords(policy) : h("p", {}, "This bucket has no policy."),
       h("p", { class: "dim" }, "Keys also have their own rights, and one without limits may do all that is not forbidden here. Without a key, nobody can do more than read and list.")),
+    ownershipSheet(name, session),
     // This form would replace a policy, which may forbid something.
     !policy && form(() => ({ public_prefix: prefix.value }), h("h2", {}, "Public files"),
       h("div", { class: "row" }, field("Prefix", prefix), h("button", { class: "low" }, "Let anybody read…"))),

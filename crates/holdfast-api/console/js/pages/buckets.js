@@ -5,6 +5,7 @@ import { command, confirm, empty, h, put, table } from "../dom.js";
 import { bytes, count, when } from "../format.js";
 import { live, on } from "../live.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
+import { hasAcls } from "../ownership.js";
 import { paths } from "../router.js";
 
 export async function show(main, { query, session, signal }) {
@@ -39,12 +40,12 @@ export async function show(main, { query, session, signal }) {
       done: load,
     }));
     put(list, h("div", { class: "sheet" }, table("Buckets",
-      [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
+      [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
       buckets.map((one) => [
-        [h("a", { href: paths.bucket(one.name) }, one.name), one.public && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "public")]],
+        [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")]],
         ...figures.get(one.name),
         h("span", { title: `A write needs ${one.w} copies on disk, a read asks ${one.r}` }, `${one.n} (w ${one.w}, r ${one.r})`),
-        one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", when(one.created),
+        one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", one.user ?? "–", when(one.created),
         h("button", { type: "button", class: "plain", "aria-label": `Delete ${one.name}`, on: { click: () => remove(one) } }, "Delete"),
       ]))));
     // Counting asks many nodes, so the page is shown first.

@@ -4,25 +4,26 @@ import { get, send } from "../api.js";
 import { command, confirm, h, put, state, table } from "../dom.js";
 import { when } from "../format.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
-import { rightsFields, rightsInWords, rightsSheet } from "../rights.js";
+import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
 
 export async function show(main, { session, signal }) {
   const list = h("div");
   const asked = h("div");
   const made = h("div", { "aria-live": "polite" });
   const name = h("input", { class: "grow", placeholder: "Purpose", "aria-label": "Name of the new key", maxlength: 200 });
+  const user = userInput();
   const rights = rightsFields();
   const form = h("form", { class: "sheet stack new", on: { submit: async (event) => {
     event.preventDefault();
     try {
-      const key = await send("POST", "/v1/keys", { name: name.value, ...rights.read() });
+      const key = await send("POST", "/v1/keys", { name: name.value, user: user.value || undefined, ...rights.read() });
       name.value = "";
       put(made, shown(key));
       await load();
     } catch (problem) {
       sayProblem(problem);
     }
-  } } }, h("div", { class: "row" }, name, h("button", { type: "submit", class: "main" }, "New key")), rights.fields);
+  } } }, h("div", { class: "row" }, name, user, h("button", { type: "submit", class: "main" }, "New key")), rights.fields);
   put(main, h("div", { class: "head" }, h("h1", {}, "Keys")), session.manages_keys && form, made, asked, list);
 
   async function load() {
@@ -37,7 +38,7 @@ export async function show(main, { session, signal }) {
         : problemSheet(problem, load));
       return;
     }
-    put(list, h("div", { class: "sheet" }, table("Access keys", [["Key"], ["Name"], ["Rights"], ["State"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]], keys.map(row))));
+    put(list, h("div", { class: "sheet" }, table("Access keys", [["Key"], ["Name"], ["User"], ["Rights"], ["State"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]], keys.map(row))));
   }
 
   const change = async (key, what, undo) => {
@@ -65,13 +66,13 @@ export async function show(main, { session, signal }) {
       h("button", { type: "button", class: "plain", "aria-label": `${isOn ? "Turn off" : "Turn on"} ${label}`, on: { click: () => (isOn ? change(key, "disable", "enable") : change(key, "enable", "disable")) } }, isOn ? "Turn off" : "Turn on"),
       h("button", { type: "button", class: "plain", "aria-label": `Delete ${label}`, on: { click: remove } }, "Delete"),
     ];
-    const word = key.policy ? "limited" : "all";
+    const word = key.policy ? "limited" : key.user ? "own buckets" : "all";
     const edit = () => put(asked, rightsSheet(key, () => {
       made.querySelector(".rights")?.remove();
       load();
     }));
     const limits = key.created ? h("button", { type: "button", "aria-label": `Rights of ${label}: ${word}`, on: { click: edit } }, word) : word;
-    return [h("code", {}, key.access_key_id), key.name || "–", limits, state(isOn ? "good" : "away", isOn ? "on" : "off"), when(key.created), acts || h("span", { class: "dim" }, "always on")];
+    return [h("code", {}, key.access_key_id), key.name || "–", key.user ?? "–", limits, state(isOn ? "good" : "away", isOn ? "on" : "off"), when(key.created), acts || h("span", { class: "dim" }, "always on")];
   }
   await load();
   if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),

@@ -61,11 +61,12 @@ pub(in super::super) struct PartTaken {
 }
 
 async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<Arc<Bucket>> {
-    let wanted = match grant.may {
-        GrantedOperation::Read { .. } => WantedAction::get(&grant.key),
-        GrantedOperation::Write { .. } => WantedAction::put(&grant.key),
+    let (wanted, version) = match grant.may {
+        GrantedOperation::Read { dot, .. } => (WantedAction::get(&grant.key), Some(dot)),
+        GrantedOperation::Write { .. } => (WantedAction::continue_upload(&grant.key), None),
     };
-    let bucket = app.backend.bucket(caller, &grant.bucket, wanted).await?;
+    let opened = app.backend.open_object(caller, &grant.bucket, wanted).await?;
+    let bucket = opened.judge(version).await?;
     if bucket.settings.id != grant.bucket_id {
         return Err(Problem::no_such_bucket(&grant.bucket));
     }

@@ -252,8 +252,12 @@ pub(in super::super) async fn read(
     Query(options): Query<ReadOptions>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::get(&key)).await?;
-    let found = app.backend.object(&bucket, &key).get(WantedBodies::Newest).await?;
+    let opened = app
+        .backend
+        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .await?;
+    let found = opened.object().get(WantedBodies::Newest).await?;
+    let bucket = opened.bucket;
     let (version, manifest) = (&found.version, found.manifest()?);
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
@@ -275,7 +279,7 @@ pub(in super::super) async fn read(
         etag: version.content.etag.clone(),
         size: version.content.size,
         modified: time(version.dot.tick.millis()),
-        headers: version.content.headers.iter().cloned().collect(),
+        headers: holdfast_s3::object_headers::shown(&version.content.headers),
         siblings: found.siblings,
         direct: manifest.is_some(),
         nodes: nodes.to_json(),
@@ -372,7 +376,10 @@ pub(in super::super) async fn write(
         ));
     }
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
-    let bucket = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
+    let bucket = app
+        .backend
+        .bucket(&caller, &bucket, WantedAction::continue_upload(&key))
+        .await?;
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {

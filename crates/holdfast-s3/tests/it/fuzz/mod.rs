@@ -2,6 +2,7 @@
 //! matter, and what a signature or checksum covers must arrive unchanged or not at all.
 
 mod mutate;
+mod rights;
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use holdfast_s3::checksum::{Algorithm, base64, hex};

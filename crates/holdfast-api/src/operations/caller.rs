@@ -1,0 +1,188 @@
+//! Who sends a request, and what it wants to do.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_core::bucket::AccessKey;
+use holdfast_s3::policy::{ListingScope, PolicyRequest};
+use http::header::{REFERER, USER_AGENT};
+use http::{HeaderMap, HeaderValue};
+
+use super::OperationError;
+use crate::clock::now_ms;
+
+/// The client of a request.
+#[derive(Clone, Default, Debug)]
+pub struct Caller {
+    /// An access key id, or `admin`. Empty: the request is not signed.
+    pub principal: String,
+    /// An access key may have the id `admin`, too.
+    pub is_admin_token: bool,
+    /// Whether it may manage access keys, mark members and repair nodes.
+    pub manages_keys: bool,
+    /// The user to whose buckets it is limited.
+    pub user: Option<Arc<str>>,
+    /// The names of the roles that it has assumed.
+    pub roles: Vec<Arc<str>>,
+    /// Its own policies, of which one must allow a request. `None`: it needs none.
+    pub policies: Option<Vec<Arc<str>>>,
+    /// The policy of a temporary key, which must allow every request, too.
+    pub session_policy: Option<Arc<str>>,
+    pub source: RequestSource,
+}
+
+/// Where a request came from, for the conditions of policies.
+#[derive(Clone, Default, Debug)]
+pub struct RequestSource {
+    address: Option<IpAddr>,
+    is_tls: bool,
+    referer: Option<HeaderValue>,
+    user_agent: Option<HeaderValue>,
+}
+
+impl RequestSource {
+    /// The client's address, if others on the network can read what it sends.
+    pub(crate) fn plain_remote_address(&self) -> Option<IpAddr> {
+        self.address
+            .filter(|address| !self.is_tls && !address.to_canonical().is_loopback())
+    }
+
+    /// Address and TLS are those of the connection. Any client could forge `X-Forwarded-For`.
+    pub fn new(address: IpAddr, is_tls: bool, headers: &HeaderMap) -> Self {
+        Self {
+            address: Some(address),
+            is_tls,
+            referer: headers.get(REFERER).cloned(),
+            user_agent: headers.get(USER_AGENT).cloned(),
+        }
+    }
+}
+
+/// What a client wants to do in a bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct WantedAction<'a> {
+    /// As policies name it, without `s3:`.
+    pub action: &'static str,
+    /// Empty for an action on the bucket itself.
+    pub key: &'a str,
+    pub listing: Option<ListingScope<'a>>,
+    /// The headers of the request, for its ACL and for the conditions of policies.
+    pub headers: Option<&'a HeaderMap>,
+    /// It adds a part to an upload, or completes one.
+    pub continues_upload: bool,
+    /// The id that the bucket's owner must have.
+    pub expected_owner: Option<&'a str>,
+}
+
+impl<'a> WantedAction<'a> {
+    pub const fn on_object(action: &'static str, key: &'a str) -> Self {
+        Self {
+            action,
+            key,
+            listing: None,
+            headers: None,
+            continues_upload: false,
+            expected_owner: None,
+        }
+    }
+
+    pub const fn on_bucket(action: &'static str) -> Self {
+        Self::on_object(action, "")
+    }
+
+    pub const fn get(key: &'a str) -> Self {
+        Self::on_object("GetObject", key)
+    }
+
+    pub const fn put(key: &'a str) -> Self {
+        Self::on_object("PutObject", key)
+    }
+
+    pub const fn put_with(key: &'a str, headers: &'a HeaderMap) -> Self {
+        Self {
+            headers: Some(headers),
+            ..Self::put(key)
+        }
+    }
+
+    pub const fn continue_upload(key: &'a str) -> Self {
+        Self {
+            continues_upload: true,
+            ..Self::put(key)
+        }
+    }
+
+    /// Another action that the same request needs.
+    pub(super) const fn also(self, action: &'static str) -> Self {
+        Self { action, ..self }
+    }
+
+    pub const fn delete(key: &'a str) -> Self {
+        Self::on_object("DeleteObject", key)
+    }
+
+    pub const fn list(prefix: &'a str, delimiter: &'a str, keys_max: u64) -> Self {
+        Self {
+            listing: Some(ListingScope {
+                prefix,
+                delimiter,
+                keys_max,
+            }),
+            ..Self::on_bucket("ListBucket")
+        }
+    }
+
+    pub(super) fn resource(&self, bucket: &str) -> String {
+        if self.key.is_empty() {
+            bucket.to_owned()
+        } else {
+            [bucket, "/", self.key].concat()
+        }
+    }
+}
+
+impl Caller {
+    /// The client that has proved to have this key.
+    pub fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
+        Self {
+            principal: key.id.clone(),
+            manages_keys: is_root,
+            user: key.user.clone(),
+            policies: key.policy.clone().map(|policy| vec![policy]),
+            source,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn request<'a>(&'a self, wanted: WantedAction<'a>, resource: &'a str) -> PolicyRequest<'a> {
+        let text = |value: &'a Option<HeaderValue>| str::from_utf8(value.as_ref()?.as_bytes()).ok();
+        PolicyRequest {
+            principal: (!self.principal.is_empty()).then_some(&self.principal),
+            user: self.user.as_deref(),
+            role: self.roles.first().map(|role| &**role),
+            headers: wanted.headers,
+            continues_upload: wanted.continues_upload,
+            action: wanted.action,
+            resource,
+            listing: wanted.listing,
+            source: self.source.address,
+            is_tls: self.source.is_tls,
+            now_s: now_ms() / 1_000,
+            referer: text(&self.source.referer),
+            user_agent: text(&self.source.user_agent),
+        }
+    }
+
+    pub(super) fn denied(&self, bucket: &str, wanted: WantedAction<'_>) -> OperationError {
+        let who = if self.principal.is_empty() {
+            "a request that is not signed"
+        } else {
+            &self.principal
+        };
+        OperationError::Denied(format!(
+            "{who} may not s3:{} on arn:aws:s3:::{}",
+            wanted.action,
+            wanted.resource(bucket)
+        ))
+    }
+}

@@ -1,0 +1,171 @@
+//! What can change beside a version, whose own record never does (rule D6): today its ACL.
+//!
+//! One field of one key is a small object in a strict bucket that no client can name. It has a line
+//! for each version whose field was changed. So a change never writes the object, and a later version
+//! inherits nothing.
+//!
+//! **Invariant**: the side record is read before the object. Otherwise the line of the version that
+//! was read could be gone, and the version would seem to have the value that it was written with.
+//!
+//! **Weak**: that also happens if a stale read returns a version that was replaced or deleted. And
+//! a side record stays if its homes do not answer while its object is deleted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_core::bucket::Bucket;
+use holdfast_core::condition::WriteCondition;
+use holdfast_core::content::{INLINE_BYTES_MAX, StoredBody};
+use holdfast_core::record::{Record, Version};
+use holdfast_core::request::{PutValue, ReadFault, WantedBodies, WriteError, WriteFault};
+use holdfast_node::client::CreateBucket;
+use holdfast_node::random::random_u128;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+
+use super::{Backend, BackendResult, ObjectRef, OperationError, WriteOptions};
+use crate::dots::{dot_text, parse_dot};
+
+pub(super) const SIDE_BUCKET: &str = "_beside";
+/// How long the answer to a deletion waits for the removal of a side record.
+const TIDIED_WITHIN: Duration = Duration::from_secs(1);
+
+/// A side record as it was read.
+pub(super) struct SideRecord {
+    bucket: Arc<Bucket>,
+    key: String,
+    etag: Option<String>,
+    lines: String,
+}
+
+/// A retry of a put gives the version another dot, but keeps these two (rules D4, D7).
+fn identity(version: &Version) -> String {
+    format!("{:032x}/{}", version.request.0, version.content.etag)
+}
+
+/// Identity, dot and value.
+fn fields(line: &str) -> [&str; 3] {
+    let mut fields = line.splitn(3, ' ');
+    std::array::from_fn(|_| fields.next().unwrap_or_default())
+}
+
+impl SideRecord {
+    pub(super) fn value_of(&self, version: &Version) -> Option<&str> {
+        let wanted = identity(version);
+        self.lines
+            .lines()
+            .map(fields)
+            .find_map(|[id, _, value]| (id == wanted).then_some(value))
+    }
+
+    /// Sets the value of a version, and drops those of versions that the object's record has replaced.
+    /// Returns false if another change came first.
+    pub(super) async fn replace(
+        &self,
+        backend: &Backend,
+        record: &Record,
+        new: Option<(&Version, String)>,
+    ) -> BackendResult<bool> {
+        let changed = new.as_ref().map(|(version, _)| identity(version));
+        let stays = |line: &&str| {
+            let [id, dot, _] = fields(line);
+            let is_seen = parse_dot(dot).is_some_and(|dot| record.context().covers(dot));
+            changed.as_deref() != Some(id) && (!is_seen || record.versions().iter().any(|live| identity(live) == id))
+        };
+        let mut lines: String = self.lines.split_inclusive('\n').filter(stays).collect();
+        lines.extend(new.map(|(version, value)| format!("{} {} {value}\n", identity(version), dot_text(version.dot))));
+        let value = match lines.len() {
+            _ if lines == self.lines => return Ok(true),
+            0 => PutValue::Deletion,
+            1..=INLINE_BYTES_MAX => PutValue::Object {
+                etag: format!("{:032x}", random_u128()),
+                headers: Vec::new(),
+                body: StoredBody::Inline(lines.into()),
+            },
+            _ => {
+                return Err(InvalidRequest
+                    .because("The object has too many siblings. Write it again.")
+                    .into());
+            }
+        };
+        let object = backend.object(&self.bucket, &self.key);
+        let condition = self
+            .etag
+            .clone()
+            .map_or_else(WriteCondition::absent, WriteCondition::matching);
+        let options = WriteOptions {
+            condition: Some(Box::new(condition)),
+            ..object.write_options("", "put", None)
+        };
+        match object.write(value, options).await {
+            Err(
+                OperationError::NoSuchKey(_)
+                | OperationError::Write(WriteError {
+                    fault: WriteFault::Unmet(_),
+                    ..
+                }),
+            ) => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+}
+
+impl Backend {
+    /// Must have succeeded once before a side record is read.
+    pub(super) async fn prepare_side_records(&self) -> BackendResult<()> {
+        let new = CreateBucket {
+            strict: true,
+            ..CreateBucket::default()
+        };
+        self.client.create_bucket(SIDE_BUCKET, new).await?;
+        Ok(())
+    }
+}
+
+impl ObjectRef<'_> {
+    pub(super) async fn side_record(self, field: &str) -> BackendResult<SideRecord> {
+        let bucket = self
+            .backend
+            .client
+            .bucket(SIDE_BUCKET)
+            .await?
+            .ok_or(ReadFault::Damaged)?;
+        let key = format!(
+            "{}/{}/{field}",
+            self.bucket.settings.id,
+            blake3::hash(self.key.as_bytes())
+        );
+        let got = self
+            .backend
+            .object(&bucket, &key)
+            .unjudged_record(None, WantedBodies::Newest)
+            .await?;
+        let mut side = SideRecord {
+            bucket,
+            key,
+            etag: None,
+            lines: String::new(),
+        };
+        if let Some(version) = got.record.visible() {
+            let body = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
+            side.lines = body
+                .and_then(|(_, body)| str::from_utf8(body).ok())
+                .ok_or(ReadFault::Damaged)?
+                .to_owned();
+            side.etag = Some(version.content.etag.clone());
+        }
+        Ok(side)
+    }
+
+    /// Removes what lies beside versions that are gone. A failure only wastes some bytes.
+    pub(super) async fn tidy_side_record(self, field: &str) {
+        let tidy = async {
+            let side = self.side_record(field).await?;
+            if side.etag.is_none() {
+                return Ok(true);
+            }
+            let got = self.unjudged_record(None, WantedBodies::None).await?;
+            side.replace(self.backend, &got.record, None).await
+        };
+        let _ = tokio::time::timeout(TIDIED_WITHIN, tidy).await;
+    }
+}

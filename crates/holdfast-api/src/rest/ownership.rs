@@ -1,0 +1,128 @@
+//! The user who owns a bucket, and whether the bucket has ACLs.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use holdfast_core::bucket::BucketAccess;
+use holdfast_s3::acl::ObjectOwnership;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa::openapi::schema::Object;
+
+use super::buckets::{InBucket, document};
+use super::json::{SortedJson, Success, one_of};
+use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
+use super::{App, By};
+use crate::operations::{WantedAction, acl_of, ownership_of};
+use crate::problem::{ApiResult, Problem};
+
+/// To whom a bucket and its objects belong. With `BucketOwnerEnforced`, ACLs are off
+#[derive(Serialize, ToSchema)]
+#[schema(as = Ownership)]
+pub(super) struct OwnershipJson {
+    /// The user who owns the bucket. Absent: none
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    user: Option<String>,
+    #[schema(schema_with = names)]
+    object_ownership: &'static str,
+    /// Whether the bucket's own ACL grants something to everybody, or to every key
+    public_acl: bool,
+}
+
+fn names() -> Object {
+    one_of(ObjectOwnership::NAMED.map(ObjectOwnership::name))
+}
+
+impl OwnershipJson {
+    pub(super) fn of(access: &BucketAccess) -> Self {
+        Self {
+            user: access.ownership.user.as_deref().map(str::to_owned),
+            object_ownership: ownership_of(access).name(),
+            public_acl: acl_of(access).is_public(),
+        }
+    }
+}
+
+/// The ownership of a bucket
+#[derive(Serialize, ToSchema)]
+pub(super) struct OwnershipAnswer {
+    status: Success,
+    #[serde(flatten)]
+    ownership: OwnershipJson,
+}
+
+fn answer(access: &BucketAccess) -> SortedJson<OwnershipAnswer> {
+    SortedJson(OwnershipAnswer {
+        status: Success::Success,
+        ownership: OwnershipJson::of(access),
+    })
+}
+
+/// Either `user` or `object_ownership`
+#[derive(Deserialize, Default, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OwnershipChange {
+    /// The new owner. Empty: none. Needs the admin token or the root key
+    user: Option<String>,
+    /// `ObjectWriter` and `BucketOwnerPreferred` turn ACLs on. `BucketOwnerEnforced` turns them off, and
+    /// removes that of the bucket
+    object_ownership: Option<String>,
+}
+
+/// Get the owner of a bucket, and its object ownership
+#[utoipa::path(
+    get, path = "/v1/buckets/{bucket}/ownership", operation_id = "bucket_ownership", tag = "buckets", params(InBucket),
+    responses((status = 200, description = "The ownership", body = OwnershipAnswer), NoSuchBucket, ReadFaults)
+)]
+pub(super) async fn read(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+) -> ApiResult<SortedJson<OwnershipAnswer>> {
+    let wanted = WantedAction::on_bucket("GetBucketOwnershipControls");
+    Ok(answer(&app.backend.bucket(&caller, &bucket, wanted).await?.access))
+}
+
+/// Give a bucket to a user, or turn its ACLs on or off
+///
+/// Takes two seconds. The change then holds on every node and gateway.
+#[utoipa::path(
+    put, path = "/v1/buckets/{bucket}/ownership", operation_id = "change_bucket_ownership", tag = "buckets",
+    params(InBucket), request_body(content = OwnershipChange, example = json!({"object_ownership": "ObjectWriter"})),
+    responses(
+        (status = 200, description = "Changed", body = OwnershipAnswer),
+        BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
+    )
+)]
+pub(super) async fn change(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<OwnershipAnswer>> {
+    let (backend, new) = (&app.backend, document::<OwnershipChange>(body).await?);
+    let open = |action| backend.bucket(&caller, &bucket, WantedAction::on_bucket(action));
+    let access = match (new.user, new.object_ownership) {
+        (Some(user), None) => {
+            caller.require_operator()?;
+            // The present owner cannot deny this action to the operator.
+            let bucket = open("PutBucketPolicy").await?;
+            backend
+                .give_bucket(&bucket, (!user.is_empty()).then_some(&user))
+                .await?
+        }
+        (None, Some(name)) => {
+            let bucket = open("PutBucketOwnershipControls").await?;
+            backend
+                .set_object_ownership(&bucket, ObjectOwnership::from_name(&name)?, true)
+                .await?
+        }
+        _ => {
+            return Err(Problem::bad_request(
+                "the body must have either `user` or `object_ownership`",
+                "send one of them",
+            ));
+        }
+    };
+    Ok(answer(&access))
+}

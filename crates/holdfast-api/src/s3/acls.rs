@@ -1,0 +1,57 @@
+//! Reads and changes ACLs and object ownership.
+
+use std::sync::Arc;
+
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::acl::ObjectOwnership;
+use holdfast_s3::error::{ErrorCode, S3Result};
+use holdfast_s3::operation::Unset;
+use holdfast_s3::operation::acls::AclOperation;
+use holdfast_s3::response::{Account, S3Response, acls, buckets, empty};
+use http::StatusCode;
+
+use super::S3App;
+use crate::operations::{ObjectRef, acl_of, ownership_of};
+
+impl S3App {
+    pub(super) fn account_of(&self, user: Option<Arc<str>>) -> Account {
+        Account {
+            user,
+            ..self.account.clone()
+        }
+    }
+
+    pub(super) fn owner_of(&self, bucket: &Bucket) -> Account {
+        self.account_of(bucket.access.ownership.user.clone())
+    }
+
+    pub(super) async fn acl(&self, object: ObjectRef<'_>, operation: AclOperation) -> S3Result<S3Response> {
+        const REMOVED: Unset = Unset::Missing(ErrorCode::OwnershipControlsNotFoundError, "ownership controls");
+        let ObjectRef { bucket, key, .. } = object;
+        match operation {
+            AclOperation::GetAcl => {
+                let acl = if key.is_empty() {
+                    acl_of(&bucket.access)
+                } else {
+                    object.acl().await?
+                };
+                return Ok(acls::acl(&self.owner_of(bucket), &acl));
+            }
+            AclOperation::GetOwnership => {
+                return match ownership_of(&bucket.access) {
+                    ObjectOwnership::Removed => buckets::unset(&bucket.name, REMOVED),
+                    ownership => Ok(acls::ownership(ownership)),
+                };
+            }
+            AclOperation::SetAcl(acl) if key.is_empty() => self.backend.set_bucket_acl(bucket, &acl).await?,
+            AclOperation::SetAcl(acl) => object.set_acl(&acl).await?,
+            AclOperation::SetOwnership(ownership) => {
+                self.backend.set_object_ownership(bucket, ownership, false).await?;
+                if ownership == ObjectOwnership::Removed {
+                    return Ok(empty(StatusCode::NO_CONTENT));
+                }
+            }
+        }
+        Ok(empty(StatusCode::OK))
+    }
+}
