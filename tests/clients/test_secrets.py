@@ -165,7 +165,7 @@ with check("the list says what was replaced, and no log shows a value"):
 with check("`env` and `dev` hand out the new values"):
     holdfast("dev", "stop", "--data", nodes.DATA)
     holdfast("dev", "--data", nodes.DATA, "--env-file", WORK / "env", "--detach")
-    for text in ((WORK / "env").read_text(), holdfast("env", "--config", f"{nodes.DATA}/node-2/config.toml").stdout):
+    for text in ((WORK / "env").read_text(), holdfast("env", "--config", f"{nodes.DATA}/node-2/config.toml", "--data", f"{nodes.DATA}/node-2/data").stdout):
         assert TOKEN in text and NEW_ROOT.secret in text, text
 
 harness.finish()

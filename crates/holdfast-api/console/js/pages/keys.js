@@ -7,7 +7,7 @@ import { problemSheet, say, sayProblem } from "../notice.js";
 import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
 
 export async function show(main, { session, signal }) {
-  const list = h("div");
+  const list = h("div", { class: "new" });
   const asked = h("div");
   const made = h("div", { "aria-live": "polite" });
   const name = h("input", { class: "grow", placeholder: "Purpose", "aria-label": "Name of the new key", maxlength: 200 });
