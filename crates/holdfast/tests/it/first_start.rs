@@ -87,10 +87,10 @@ fn the_admin_token_of_a_test_cluster_does_not_open_a_real_one() {
     node.start(&format!("{shell} server"));
     for process in [&node, &node.gateway("dev-token-gateway", shell)] {
         process.logs("HOLDFAST_ADMIN_TOKEN is ignored");
-        process.says(&format!("{shell} key list"), 5, &[]);
+        process.says("key list --admin-token token-of-the-playground", 5, &[]);
     }
     node.start("HOLDFAST_ADMIN_TOKEN=token-of-the-playground server");
-    node.says(&format!("{shell} key list"), 0, &["root"]);
+    node.says("key list --admin-token token-of-the-playground", 0, &["root"]);
 }
 
 #[test]
