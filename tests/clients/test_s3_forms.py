@@ -147,6 +147,7 @@ def _(s3: Client, version: int, old: str, new: str, outcome: str) -> None:
 @cases("a form lives as long as its policy says", both_versions([
     (16 * 60, 3600, "204"),
     (3 * 86400, 4 * 86400, "204"),
+    (30 * 86400, 31 * 86400, "204"),
     (10, 5, DENIED),
 ]))
 def _(s3: Client, version: int, age_s: int, life_s: int, outcome: str) -> None:

@@ -140,6 +140,29 @@ def commands_and_links_work(upgraded: int) -> None:
         Client(url, BUCKET).send("GET", f"{link.path}?{link.query}", {"host": link.netloc}).expect("200")
 
 
+def early_gateway_works(upgraded: int) -> None:
+    """New nodes withhold the secret of a key from it, and no old node may store the key so."""
+    client = Client(EARLY_GATEWAY.s3, f"early-{upgraded}")
+    client.ask("PUT", key="").expect("200")
+    client.put(b"early")
+    key = EARLY_GATEWAY.api.json("POST", "/v1/keys", b"{}")
+    for verb in ("disable", "enable") * 2:
+        EARLY_GATEWAY.api.json("POST", f"/v1/keys/{key['access_key_id']}/{verb}")
+    signer = Signer(key["secret_access_key"], key_id=key["access_key_id"])
+    for url in (*URLS, EARLY_GATEWAY.s3):
+        Client(url, client.bucket).send_signed("GET", client.target(), signer=signer).expect("200")
+
+
+def deleted_bucket_is_refused_at_once() -> None:
+    """An old gateway could not decode the nodes' refusal, and waited for 30 s."""
+    for number in range(3):
+        client = Client(LATE_GATEWAY.s3, f"brief-{number}")
+        client.ask("PUT", key="").expect("200")
+        Client(URLS[0], client.bucket).ask("DELETE", key="").expect("204")
+        began = time.monotonic()
+        assert client.ask("PUT", body=b"late").status in (404, 503) and time.monotonic() - began < 5
+
+
 def upgrade(index: int) -> None:
     if index == NODES:
         GATEWAY.kill()
@@ -160,6 +183,8 @@ def check_stage(upgraded: int) -> None:
             list(makers.map(change, range(len(URLS))))
     with check(f"{stage}: the new command line and share links work"):
         commands_and_links_work(upgraded)
+    with check(f"{stage}: a gateway that was upgraded first makes buckets and changes keys"):
+        early_gateway_works(upgraded)
     if upgraded < NODES:
         with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
             conditions_are_refused(upgraded)
@@ -176,8 +201,10 @@ first = Client(URLS[0], BUCKET)
 first.ask("PUT", key="").expect("200")
 for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.items()):
     first.put(content, key=f"old/{endpoint}/{size}")
+OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
 nodes.BINARY = sys.argv[1]
+EARLY_GATEWAY = Gateway(1)
 done = threading.Event()
 with ThreadPoolExecutor(len(URLS)) as pool:
     writers = [pool.submit(write, endpoint, done) for endpoint in range(len(URLS))]
@@ -194,5 +221,16 @@ with check("every write of the load was taken, and every endpoint returns the la
     assert len(expected) > 40, len(expected)
     for reader in (Client(url, BUCKET) for url in URLS):
         assert [key for key, body in expected.items() if reader.read(key) != body] == []
+
+nodes.BINARY = OLD_BINARY
+LATE_GATEWAY = Gateway(2)
+with check("new nodes admit an old gateway, which refuses a put into a deleted bucket at once"):
+    deleted_bucket_is_refused_at_once()
+
+with check("the first replacement of the gateway token ends old gateways, and new ones go on"):
+    APIS[0].json("POST", "/v1/secrets/gateway-token/replace")
+    Client(LATE_GATEWAY.s3, BUCKET).ask("PUT").expect("503")
+    for gateway in (GATEWAY, EARLY_GATEWAY):
+        Client(gateway.s3, BUCKET).put(b"new token")
 
 harness.finish()

@@ -26,21 +26,22 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 class Gateway:
     """A gateway that is ready, admitted by the token that lies beside the data of any node."""
 
-    def __init__(self, number):
+    def __init__(self, number, token_file=f"{nodes.DATA}/node-0/data/gateway-token", flags=()):
+        self.token_file, self.flags = token_file, flags
         port = FREE_PORTS + 10 * number
         self.s3, self.rest = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
         self.address = f"127.0.0.1:{port + 1}"
         self.api = Rest(self.rest)
+        self.log = harness.WORK / f"gateway-{self.address}.log"
         self.process = None
         atexit.register(self.kill)
         self.start()
 
     def start(self):
         assert not self.lives(), "it was not killed"
-        token = f"{nodes.DATA}/node-0/data/gateway-token"
-        command = [nodes.BINARY, "gateway", "--via", SEEDS, "--token-file", token, "--admin-token", harness.ADMIN_TOKEN]
-        command += ["--s3-bind", self.s3.split("//")[1], "--rest-bind", self.address]
-        with open(harness.WORK / f"gateway-{self.address}.log", "ab") as log:
+        command = [nodes.BINARY, "gateway", "--via", SEEDS, "--token-file", self.token_file, "--admin-token", harness.ADMIN_TOKEN]
+        command += ["--s3-bind", self.s3.split("//")[1], "--rest-bind", self.address, *self.flags]
+        with open(self.log, "ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
         began = time.monotonic()
         while not self.is_ready():

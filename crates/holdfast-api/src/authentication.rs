@@ -16,6 +16,7 @@ use http::request::Parts;
 
 use crate::admin_token::{self, admin_key_id, wrong_token};
 use crate::clock::now_ms;
+use crate::key_signatures;
 use crate::link_keys;
 use crate::operations::{Backend, Caller, OperationError, RequestSource};
 use crate::problem::{ApiResult, Problem};
@@ -79,7 +80,7 @@ impl Authenticator {
                 .because("The AWS Access Key Id you provided does not exist in our records.")
                 .with("AWSAccessKeyId", &signature.key_id)
         })?;
-        let payload = signature.verify(&key.secret)?;
+        let payload = key_signatures::verify(&self.backend.client, &key, signature).await?;
         Ok((self.key_holder(key, source), payload))
     }
 

@@ -20,6 +20,7 @@ mod dots;
 pub mod grpc;
 mod health;
 pub mod ingest;
+mod key_signatures;
 mod link_keys;
 mod object_validation;
 pub mod operations;

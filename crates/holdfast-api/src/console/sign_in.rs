@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use holdfast_core::bucket::KeyState;
+use holdfast_node::client::is_secret_of;
 use http::header::{HeaderValue, SET_COOKIE};
 use http::request::Parts;
 use http::{Request, StatusCode};
@@ -124,9 +125,7 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
         .client
         .access_key(given.access_key_id.trim())
         .await?;
-    let secret = blake3::hash(given.secret_access_key.trim().as_bytes());
-    // Hashes compare in constant time.
-    let key = key.filter(|key| key.state == KeyState::Enabled && blake3::hash(key.secret.as_bytes()) == secret);
+    let key = key.filter(|key| key.state == KeyState::Enabled && is_secret_of(key, given.secret_access_key.trim()));
     Ok(key.map(|key| authenticator.verifier.key_holder(key, source)))
 }
 

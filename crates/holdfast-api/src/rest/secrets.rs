@@ -1,11 +1,12 @@
 //! Lists and replaces the secrets of the cluster (docs/secrets.md).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY, TOKEN_KEY};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, GATEWAY_TOKEN, ROOT_KEY, TOKEN_KEY};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -21,10 +22,13 @@ use crate::link_keys::SHARE_LINKS;
 use crate::problem::{ApiResult, Problem};
 use crate::tickets::LONG_REQUESTS;
 
+const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
+
 /// Each secret of the cluster, and what it is for.
 const SECRETS: &[(&str, &str)] = &[
     (ROOT_KEY, "the secret of the root access key"),
     (ADMIN_TOKEN, "operates the cluster over REST and gRPC"),
+    (GATEWAY_TOKEN, "admits gateways"),
     (SHARE_LINKS, "signs share links"),
     (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
 ];
@@ -45,6 +49,9 @@ pub(super) struct NewSecret {
     /// The new value of the root key, the admin token or an access key. Default: a random one
     #[schema(pattern = "^[!-~]{16,128}$")]
     value: Option<String>,
+    /// For `gateway-token`: seconds for which the old token and its gateways go on working
+    #[schema(maximum = 604800)]
+    keep_old_s: Option<u64>,
 }
 
 /// A secret without its value
@@ -154,6 +161,13 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
         name
     };
     let (client, secret) = (&app.backend.client, chosen_or_drawn(name, new.value)?);
+    let keep_old_s = new.keep_old_s.unwrap_or(0);
+    if keep_old_s > KEEP_OLD_S_MAX || (keep_old_s > 0 && name != GATEWAY_TOKEN) {
+        return Err(Problem::bad_request(
+            "only the gateway token can be kept after its replacement, and for seven days at most",
+            "ask for a shorter time, or for none",
+        ));
+    }
     let mut access_key_id = None;
     let value = match name {
         ROOT_KEY => {
@@ -164,6 +178,12 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
         ADMIN_TOKEN => {
             client.replace_admin_token(&secret).await.map_err(unfinished)?;
             Some(secret)
+        }
+        GATEWAY_TOKEN => {
+            let node = app.backend.require_node("secrets")?.running();
+            let node = node.ok_or_else(|| Problem::not_implemented("a gateway token on a node without a network"))?;
+            let token = node.replace_gateway_token(Duration::from_secs(keep_old_s)).await;
+            Some(token.map_err(unfinished)?.to_string())
         }
         SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
         TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,

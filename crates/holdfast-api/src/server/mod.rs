@@ -27,6 +27,7 @@ use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
 use holdfast_node::peer::PeerStatus;
+use holdfast_node::runtime::RunningNode;
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -59,6 +60,10 @@ pub trait Server: Send + Sync + 'static {
 
 /// What only a node can tell or do.
 pub trait NodeControl: Send + Sync {
+    /// The node's runtime. `None` if the node has no network.
+    fn running(&self) -> Option<&RunningNode> {
+        None
+    }
     fn layout(&self) -> &Layout;
     fn chord_table(&self) -> ChordTable;
     /// `None` if the node keeps its data in memory.

@@ -121,6 +121,10 @@ impl Server for NodeServer {
 }
 
 impl NodeControl for NodeServer {
+    fn running(&self) -> Option<&RunningNode> {
+        Some(&self.running)
+    }
+
     fn layout(&self) -> &Layout {
         &self.running.cluster().layout
     }

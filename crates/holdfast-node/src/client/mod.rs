@@ -16,11 +16,13 @@ mod registry;
 mod requests;
 pub mod secrets;
 mod settings;
+mod withheld_secrets;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use async_trait::async_trait;
+use holdfast_core::bucket::AccessKey;
 use holdfast_core::ids::{PartId, RequestId};
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::request::{Answer, ReadFault, Request};
@@ -33,6 +35,8 @@ pub use bodies::ChunkedWriter;
 pub use body_reader::{BodyReader, LocalChunks};
 pub use buckets::{CreateBucket, CreateBucketOutcome};
 pub use holdfast_core::registry_change::DeleteBucketFault;
+pub(crate) use withheld_secrets::is_recent_day;
+pub use withheld_secrets::{SecretAnswer, SecretQuestion, is_secret_of, is_withheld, secret_fingerprint};
 
 /// Carries out requests: a node's core, or a gateway that forwards them.
 #[async_trait]
@@ -79,6 +83,11 @@ pub trait RequestHandler: Send + Sync + 'static {
 
     /// The size of the cluster.
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault>;
+
+    /// Asks a node about a secret that it has withheld. Only a gateway has such keys.
+    async fn ask_about_secret(&self, _key: &AccessKey, _question: SecretQuestion) -> Result<SecretAnswer, ReadFault> {
+        Ok(SecretAnswer::No)
+    }
 }
 
 /// What is known of a row of the registry without a request.
@@ -123,6 +132,19 @@ pub fn context_key(secret: &ClusterSecret) -> [u8; 32] {
 #[derive(Clone)]
 pub struct ClusterClient {
     inner: Arc<Inner>,
+}
+
+/// A client as its own request handler holds it. A strong reference would keep both alive for ever.
+pub(crate) struct WeakClusterClient(Weak<Inner>);
+
+impl WeakClusterClient {
+    pub(crate) fn of(client: &ClusterClient) -> Self {
+        Self(Arc::downgrade(&client.inner))
+    }
+
+    pub(crate) fn upgrade(&self) -> Option<ClusterClient> {
+        self.0.upgrade().map(|inner| ClusterClient { inner })
+    }
 }
 
 struct Inner {

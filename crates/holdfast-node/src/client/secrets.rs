@@ -16,6 +16,8 @@ use crate::random::random_bytes;
 pub const ROOT_KEY: &str = "root-key";
 /// Name of the admin token.
 pub const ADMIN_TOKEN: &str = "admin-token";
+/// Name of the gateway token.
+pub const GATEWAY_TOKEN: &str = "gateway-token";
 /// Name of the token key, and of its setting.
 pub const TOKEN_KEY: &str = "token-key";
 /// The setting with the root key's secret, once that was replaced.

@@ -2,27 +2,34 @@
 //! that the gateway token pins, and shows the secret of the token. The node signs a certificate for
 //! a *gateway*, which is good for nothing else, and sends what a gateway needs to know.
 //!
-//! A gateway stores nothing, and is admitted anew at each start. It can then read and write
-//! whatever clients may, so it must be trusted like a node. But it cannot pass for a node, and
-//! learns neither the cluster's secret nor the authority's key.
+//! A gateway stores nothing. It is admitted anew at each start, and before its certificate expires.
+//! It can read and write whatever clients may. But it cannot pass for a node, and learns neither the
+//! cluster's secret, nor the authority's key, nor the root secret.
+//!
+//! **Weak:** version 1 of this exchange hands out the root secret and a certificate without an end.
+//! Nodes speak it until the gateway token or the root key is replaced.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use holdfast_core::ids::{ClusterId, NodeId};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::accepted_tokens::AcceptedTokens;
 use super::token::GatewayToken;
-use crate::client::context_key;
+use super::unix_s;
+use crate::client::{context_key, secret_fingerprint};
 use crate::founding::authority_pin::TrustedAuthority;
 use crate::founding::encoding::{FieldReader, Malformed, put_bytes};
 use crate::identity::NodeIdentity;
-use crate::identity::authority::{Authority, fingerprint, generate_key, public_key};
+use crate::identity::authority::{Authority, generate_key, public_key};
+use crate::identity::gateway_terms::GatewayTerms;
 use crate::peer::frame::FrameKind;
 use crate::peer::{
     ALPN_GATEWAY, FrameReader, FrameWriter, HandshakeError, LogLimiter, TlsConnection, UnauthenticatedHandler,
@@ -30,6 +37,8 @@ use crate::peer::{
 };
 use crate::runtime::{RootKey, random_u64};
 
+/// The longest life of a gateway's certificate.
+pub const CERTIFICATE_LIFE_S_MAX: u32 = 24 * 3600;
 /// Time for one message. Each fits into a few packets.
 const WITHIN: Duration = Duration::from_secs(5);
 /// Connections served at a time. A new one replaces the oldest, because anybody can open a
@@ -42,7 +51,11 @@ const ANSWER_BYTES_MAX: usize = 32 << 10;
 const DER_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 1024;
 const WRONG_CLUSTER: &str = "the node at this address is not of the cluster that the gateway token is for";
-const VERSION: u8 = 1;
+pub(crate) const TOO_OLD: &str =
+    "this gateway is too old for a cluster whose gateway token or root key was replaced; upgrade the gateway";
+const VERSION: u8 = 2;
+/// What gateways and nodes of format level 1 speak.
+const OLD_VERSION: u8 = 1;
 const ADMITTED: u8 = 1;
 const REFUSED: u8 = 2;
 /// This node cannot admit the gateway. Another one may.
@@ -53,17 +66,19 @@ const ELSEWHERE: u8 = 3;
 pub struct GatewayIdentity {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The gateway's id, drawn for this start.
+    /// The gateway's id, drawn for this certificate.
     pub gateway: NodeId,
     /// Its certificate.
     pub certificate: Vec<u8>,
+    /// What the certificate says of the token and of its own end.
+    pub terms: GatewayTerms,
     /// Its private key.
     pub key: Vec<u8>,
     /// The authority's certificate.
     pub authority: Vec<u8>,
     /// The key that authenticates context tokens.
     pub context_key: [u8; 32],
-    /// The access key that founding made.
+    /// The access key that founding made, with a fingerprint in place of its secret.
     pub root: RootKey,
     /// Some nodes and their addresses.
     pub known_nodes: Vec<(NodeId, String)>,
@@ -93,22 +108,51 @@ fn retry(error: impl std::fmt::Display) -> GatewayAdmissionError {
     GatewayAdmissionError::Retry(error.to_string())
 }
 
-/// Asks the node at this address for admission. The error tells whether another attempt may
-/// succeed.
+/// Asks the node at this address for a certificate that lasts `life_s`. The error tells whether
+/// another attempt may succeed.
 pub async fn request_admission(
     address: SocketAddr,
     token: &GatewayToken,
+    life_s: u32,
 ) -> Result<GatewayIdentity, GatewayAdmissionError> {
-    match timeout(2 * WITHIN, request_certificate(address, token)).await {
-        Ok(result) => result,
-        Err(_) => Err(retry("the node did not answer in time")),
+    let key = generate_key().map_err(retry)?;
+    let public_key = public_key(&key).map_err(retry)?;
+    let ask = |life_s| {
+        let answer = timeout(
+            2 * WITHIN,
+            exchange(address, token, write_request(token.0.secret.0, &public_key, life_s)),
+        );
+        async { answer.await.map_err(|_| retry("the node did not answer in time"))? }
+    };
+    let mut answer = ask(Some(life_s)).await?;
+    if answer.first() == Some(&OLD_VERSION) {
+        answer = ask(None).await?;
+    }
+    let refused = GatewayAdmissionError::Refused;
+    match read_answer(&answer, token.0.cluster, key) {
+        Ok(Ok(admitted)) => Ok(admitted),
+        Ok(Err(Refusal::ThisNode(reason))) => Err(GatewayAdmissionError::Retry(reason)),
+        Ok(Err(Refusal::AllNodes(reason))) => Err(refused(format!("the node refuses this gateway: {reason}"))),
+        Err(Malformed) => Err(refused(
+            "the node sent an unexpected answer; run gateway and nodes in the same version".into(),
+        )),
     }
 }
 
-async fn request_certificate(
+/// Without `life_s`, the request is of the old version.
+fn write_request(secret: [u8; 16], public_key: &[u8], life_s: Option<u32>) -> Vec<u8> {
+    let mut request = vec![life_s.map_or(OLD_VERSION, |_| VERSION)];
+    request.extend_from_slice(&secret);
+    put_bytes(&mut request, public_key);
+    request.extend(life_s.into_iter().flat_map(u32::to_le_bytes));
+    request
+}
+
+async fn exchange(
     address: SocketAddr,
     token: &GatewayToken,
-) -> Result<GatewayIdentity, GatewayAdmissionError> {
+    request: Vec<u8>,
+) -> Result<bytes::Bytes, GatewayAdmissionError> {
     let token = token.0;
     let stream = TcpStream::connect(address).await.map_err(retry)?;
     configure_socket(&stream).map_err(retry)?;
@@ -122,27 +166,10 @@ async fn request_certificate(
     // An earlier request could arrive together with the end of the handshake, after which nothing
     // may follow.
     reader.expect(FrameKind::Welcome).await.map_err(retry)?;
-    let key = generate_key().map_err(retry)?;
-    let mut request = vec![VERSION];
-    request.extend_from_slice(&token.secret.0);
-    put_bytes(&mut request, &public_key(&key).map_err(retry)?);
     writer.put(FrameKind::Join, &[], &request).await.map_err(retry)?;
     writer.flush().await.map_err(retry)?;
     reader.limit(ANSWER_BYTES_MAX);
-    let answer = reader.expect(FrameKind::Join).await.map_err(retry)?;
-    let malformed = |_: Malformed| {
-        GatewayAdmissionError::Refused(
-            "the node sent an unexpected answer; run gateway and nodes in the same version".into(),
-        )
-    };
-    match read_answer(&answer.payload, token.cluster, key).map_err(malformed)? {
-        Ok(admitted) if fingerprint(&admitted.authority) == token.fingerprint => Ok(admitted),
-        Ok(_) => Err(GatewayAdmissionError::WrongCluster(WRONG_CLUSTER.into())),
-        Err(Refusal::ThisNode(reason)) => Err(GatewayAdmissionError::Retry(reason)),
-        Err(Refusal::AllNodes(reason)) => Err(GatewayAdmissionError::Refused(format!(
-            "the node refuses this gateway: {reason}"
-        ))),
-    }
+    Ok(reader.expect(FrameKind::Join).await.map_err(retry)?.payload)
 }
 
 /// A certificate of another authority than the token's does not change with another attempt.
@@ -166,7 +193,8 @@ enum Refusal {
 
 fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<GatewayIdentity, Refusal>, Malformed> {
     let mut fields = FieldReader(bytes);
-    if fields.u8()? != VERSION {
+    let version = fields.u8()?;
+    if !matches!(version, OLD_VERSION | VERSION) {
         return Err(Malformed);
     }
     match fields.u8()? {
@@ -189,13 +217,21 @@ fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<
         known_nodes: (0..fields.u32()?.min(KNOWN_NODES_MAX as u32))
             .map(|_| Ok((NodeId(fields.u64()?), fields.text(TEXT_BYTES_MAX)?)))
             .collect::<Result<_, Malformed>>()?,
+        terms: match version {
+            OLD_VERSION => GatewayTerms::default(),
+            _ => GatewayTerms {
+                generation: fields.u64()?,
+                until_s: fields.u64()?,
+            },
+        },
     };
     fields.end()?;
     Ok(Ok(admitted))
 }
 
 fn write_answer(admitted: &GatewayIdentity) -> Vec<u8> {
-    let mut out = vec![VERSION, ADMITTED];
+    let version = if admitted.terms.expires() { VERSION } else { OLD_VERSION };
+    let mut out = vec![version, ADMITTED];
     out.extend_from_slice(&admitted.gateway.0.to_le_bytes());
     put_bytes(&mut out, &admitted.certificate);
     put_bytes(&mut out, &admitted.authority);
@@ -208,68 +244,62 @@ fn write_answer(admitted: &GatewayIdentity) -> Vec<u8> {
         out.extend_from_slice(&node.0.to_le_bytes());
         put_bytes(&mut out, address.as_bytes());
     }
+    if version == VERSION {
+        out.extend_from_slice(&admitted.terms.generation.to_le_bytes());
+        out.extend_from_slice(&admitted.terms.until_s.to_le_bytes());
+    }
     out
 }
 
-fn write_refusal(refusal: &Refusal) -> Vec<u8> {
+fn write_refusal(version: u8, refusal: &Refusal) -> Vec<u8> {
     let (tag, reason) = match refusal {
         Refusal::ThisNode(reason) => (ELSEWHERE, reason),
         Refusal::AllNodes(reason) => (REFUSED, reason),
     };
-    let mut out = vec![VERSION, tag];
+    let mut out = vec![version, tag];
     put_bytes(&mut out, reason.as_bytes());
     out
 }
 
-/// Lists the current addresses of all members, this node included.
-pub type ListMembers = Box<dyn Fn() -> Vec<(NodeId, String)> + Send + Sync>;
-
-/// The node's side: admits gateways that know the token.
-pub struct GatewayAdmission {
-    identity: NodeIdentity,
-    root: RootKey,
-    known_nodes: ListMembers,
-    /// Oldest first.
-    connections: Mutex<VecDeque<AbortHandle>>,
-    log_limiter: LogLimiter,
+/// What a node knows at the moment of one admission.
+pub(crate) struct AdmittingNode {
+    pub(crate) identity: NodeIdentity,
+    /// As of the founding. A gateway reads a replacement from the registry.
+    pub(crate) root: RootKey,
+    pub(crate) is_root_replaced: bool,
+    pub(crate) tokens: AcceptedTokens,
+    /// The addresses of all members, this node included.
+    pub(crate) members: Vec<(NodeId, String)>,
 }
 
-impl GatewayAdmission {
-    /// Admits gateways at the node with this identity.
-    #[must_use]
-    pub fn new(identity: NodeIdentity, root: RootKey, known_nodes: ListMembers) -> Arc<Self> {
-        Arc::new(Self {
-            identity,
-            root,
-            known_nodes,
-            connections: Mutex::default(),
-            log_limiter: LogLimiter::default(),
-        })
-    }
-
+impl AdmittingNode {
     /// Admits or refuses a gateway by its request.
-    fn decide(&self, request: &[u8]) -> Result<GatewayIdentity, Refusal> {
+    fn decide(&self, request: &[u8], now_s: u64) -> Result<GatewayIdentity, Refusal> {
         let mut fields = FieldReader(request);
         let mut read = || {
             let (version, secret) = (fields.u8()?, fields.array()?);
             let public_key = fields.bytes(DER_BYTES_MAX)?;
+            let life_s = match version {
+                OLD_VERSION => None,
+                VERSION => Some(fields.u32()?.min(CERTIFICATE_LIFE_S_MAX)),
+                _ => return Err(Malformed),
+            };
             fields.end()?;
-            Ok((version, secret, public_key))
+            Ok((crate::founding::TokenSecret(secret), public_key, life_s))
         };
         let refuse = |why: &str| Refusal::AllNodes(why.to_owned());
-        let (version, secret, public_key) =
-            read().map_err(|_: Malformed| refuse("the request for admission is malformed"))?;
-        if version != VERSION {
-            return Err(refuse(
-                "the gateway runs another version; run gateway and nodes in the same version",
-            ));
-        }
-        let token = GatewayToken::of(&self.identity).0;
-        if !token.secret.matches(&crate::founding::TokenSecret(secret)) {
-            return Err(refuse(
-                "the gateway token is not valid; copy it again from a node's data directory (gateway-token)",
-            ));
-        }
+        let (secret, public_key, life_s) = read().map_err(|Malformed| {
+            refuse("the request for admission is malformed; run gateway and nodes in the same version")
+        })?;
+        let generation = self.tokens.generation_of(&secret, now_s).ok_or_else(|| {
+            refuse("the gateway token is not valid, or was replaced; copy it again from a node's data directory (gateway-token)")
+        })?;
+        let (until_s, secret) = match life_s {
+            Some(life_s) => (now_s + u64::from(life_s), secret_fingerprint(&self.root.secret)),
+            None if generation == 0 && !self.is_root_replaced => (0, self.root.secret.clone()),
+            None => return Err(refuse(TOO_OLD)),
+        };
+        let (terms, id) = (GatewayTerms { generation, until_s }, self.root.id.clone());
         let Some(authority_key) = &self.identity.authority_key else {
             let why = "this node cannot sign certificates; ask a node that founded the cluster";
             return Err(Refusal::ThisNode(why.into()));
@@ -277,15 +307,16 @@ impl GatewayAdmission {
         let cluster = self.identity.cluster;
         let gateway = NodeId(random_u64());
         let authority = Authority::load(cluster, self.identity.authority.clone(), authority_key);
-        let certificate = authority.and_then(|authority| authority.admit_gateway(gateway, public_key));
+        let certificate = authority.and_then(|authority| authority.admit_gateway(gateway, terms, public_key));
         Ok(GatewayIdentity {
             cluster,
             gateway,
             certificate: certificate.map_err(|error| Refusal::ThisNode(error.to_string()))?,
+            terms,
             key: Vec::new(),
             authority: self.identity.authority.clone(),
             context_key: context_key(&self.identity.secret),
-            root: self.root.clone(),
+            root: RootKey { id, secret },
             known_nodes: self.nodes_for(gateway),
         })
     }
@@ -293,13 +324,34 @@ impl GatewayAdmission {
     /// Some members, in an order that differs between gateways. This node comes first, since the
     /// gateway can reach it.
     fn nodes_for(&self, gateway: NodeId) -> Vec<(NodeId, String)> {
-        let mut known_nodes = (self.known_nodes)();
+        let mut known_nodes = self.members.clone();
         let first = gateway.0.checked_rem(known_nodes.len() as u64).unwrap_or(0);
         known_nodes.rotate_left(first as usize);
         let me = self.identity.node;
         known_nodes.sort_by_key(|(node, _)| *node != me);
         known_nodes.truncate(KNOWN_NODES_MAX);
         known_nodes
+    }
+}
+
+/// `None`: the node is stopping, or cannot read the gateway token.
+type ReadNode = Box<dyn Fn() -> BoxFuture<'static, Option<AdmittingNode>> + Send + Sync>;
+
+/// The node's side: admits gateways that know the token.
+pub(crate) struct GatewayAdmission {
+    node: ReadNode,
+    /// Oldest first.
+    connections: Mutex<VecDeque<AbortHandle>>,
+    log_limiter: LogLimiter,
+}
+
+impl GatewayAdmission {
+    pub(crate) fn new(node: ReadNode) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            connections: Mutex::default(),
+            log_limiter: LogLimiter::default(),
+        })
     }
 
     async fn serve_connection(&self, mut reader: FrameReader, mut writer: FrameWriter, address: SocketAddr) {
@@ -309,7 +361,10 @@ impl GatewayAdmission {
             Ok(Err(error)) => return self.log_refusal("no request", address, &error.to_string()),
             Err(_) => return self.log_refusal("no request", address, "it sent no request in time"),
         };
-        let answer = match self.decide(&request.payload) {
+        let node = (self.node)()
+            .await
+            .ok_or_else(|| Refusal::ThisNode("this node cannot read the gateway token".into()));
+        let answer = match node.and_then(|node| node.decide(&request.payload, unix_s())) {
             Ok(admitted) => {
                 info!(%address, gateway = %admitted.gateway, "gateway admitted");
                 write_answer(&admitted)
@@ -317,7 +372,8 @@ impl GatewayAdmission {
             Err(refusal) => {
                 let (Refusal::ThisNode(reason) | Refusal::AllNodes(reason)) = &refusal;
                 self.log_refusal(reason, address, reason);
-                write_refusal(&refusal)
+                let version = request.payload.first().map_or(VERSION, |theirs| VERSION.min(*theirs));
+                write_refusal(version, &refusal)
             }
         };
         let sent = async {
@@ -359,9 +415,12 @@ impl UnauthenticatedHandler for GatewayAdmission {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::founding::TokenSecret;
     use crate::identity::ClusterSecret;
 
-    fn admission() -> Arc<GatewayAdmission> {
+    const TOKEN: [u8; 16] = [9; 16];
+
+    fn admission() -> AdmittingNode {
         let cluster = ClusterId(7);
         let authority = Authority::generate(cluster).expect("authority");
         let key = generate_key().expect("key");
@@ -383,23 +442,41 @@ mod tests {
             id: "ROOT".into(),
             secret: "secret".into(),
         };
-        let known_nodes = || (1..=40).map(|node| (NodeId(node), format!("n{node}:9002"))).collect();
-        GatewayAdmission::new(identity, root, Box::new(known_nodes))
+        AdmittingNode {
+            identity,
+            root,
+            is_root_replaced: false,
+            tokens: AcceptedTokens::parse(None, TokenSecret(TOKEN)).expect("first"),
+            members: (1..=40).map(|node| (NodeId(node), format!("n{node}:9002"))).collect(),
+        }
     }
 
-    fn request(secret: [u8; 16]) -> Vec<u8> {
-        let mut request = vec![VERSION];
-        request.extend_from_slice(&secret);
+    fn request(secret: [u8; 16], life_s: Option<u32>) -> Vec<u8> {
         let key = generate_key().expect("key");
-        put_bytes(&mut request, &public_key(&key).expect("public"));
-        request
+        write_request(secret, &public_key(&key).expect("public"), life_s)
+    }
+
+    #[test]
+    fn the_old_version_ends_with_the_first_token_and_the_first_root_secret() {
+        let too_old = Some(Refusal::AllNodes(TOO_OLD.into()));
+        let mut node = admission();
+        assert_eq!(
+            node.decide(&request(TOKEN, None), 1).expect("admitted").root.secret,
+            "secret"
+        );
+        let value = node.tokens.replaced(TokenSecret([1; 16]), 100);
+        node.tokens = AcceptedTokens::parse(Some(&value), TokenSecret(TOKEN)).expect("readable");
+        assert_eq!(node.decide(&request([1; 16], None), 1).err(), too_old);
+        node.is_root_replaced = true;
+        assert_eq!(node.decide(&request(TOKEN, None), 1).err(), too_old);
     }
 
     #[test]
     fn a_gateway_with_the_token_gets_what_it_needs_and_no_secret() {
         let admission = admission();
-        let token = GatewayToken::of(&admission.identity);
-        let admitted = admission.decide(&request(token.0.secret.0)).expect("admitted");
+        let admitted = admission.decide(&request(TOKEN, Some(u32::MAX)), 1).expect("admitted");
+        assert_eq!(admitted.terms.until_s, 1 + u64::from(CERTIFICATE_LIFE_S_MAX));
+        assert_eq!(admitted.root.secret, secret_fingerprint("secret"));
         assert_eq!(admitted.known_nodes.len(), KNOWN_NODES_MAX);
         assert_eq!(admitted.known_nodes[0], (NodeId(2), "n2:9002".into()));
         let read = read_answer(&write_answer(&admitted), admitted.cluster, vec![1]);
@@ -421,25 +498,24 @@ mod tests {
     #[test]
     fn a_gateway_without_the_token_is_refused() {
         let admission = admission();
-        let refused = admission.decide(&request([0; 16])).err().expect("refused");
+        let refused = admission.decide(&request([0; 16], Some(60)), 1).err().expect("refused");
         assert!(
             matches!(&refused, Refusal::AllNodes(why) if why.contains("gateway-token")),
             "{refused:?}"
         );
-        let read = read_answer(&write_refusal(&refused), ClusterId(7), Vec::new()).expect("well formed");
+        let read = read_answer(&write_refusal(VERSION, &refused), ClusterId(7), Vec::new()).expect("well formed");
         assert_eq!(read.err(), Some(refused));
-        for nonsense in [&[][..], &[VERSION], &request([0; 16])[..20]] {
-            assert!(admission.decide(nonsense).is_err());
+        for nonsense in [&[][..], &[VERSION], &request(TOKEN, None)[..20]] {
+            assert!(admission.decide(nonsense, 1).is_err());
         }
-        let mut without = Arc::into_inner(admission).expect("alone");
-        let token = GatewayToken::of(&without.identity);
+        let mut without = admission;
         without.identity.authority_key = None;
-        let refused = without.decide(&request(token.0.secret.0)).err().expect("refused");
+        let refused = without.decide(&request(TOKEN, Some(60)), 1).err().expect("refused");
         assert!(
             matches!(&refused, Refusal::ThisNode(why) if why.contains("founded")),
             "{refused:?}"
         );
-        let read = read_answer(&write_refusal(&refused), ClusterId(7), Vec::new()).expect("well formed");
+        let read = read_answer(&write_refusal(VERSION, &refused), ClusterId(7), Vec::new()).expect("well formed");
         assert_eq!(read.err(), Some(refused));
     }
 
@@ -449,6 +525,7 @@ mod tests {
             cluster: ClusterId(1),
             gateway: NodeId(2),
             certificate: vec![3],
+            terms: GatewayTerms::default(),
             key: vec![4],
             authority: vec![5, 6],
             context_key: [7; 32],
@@ -460,9 +537,18 @@ mod tests {
         };
         let answers = [
             write_answer(&admitted),
-            write_refusal(&Refusal::ThisNode("no".into())),
-            write_refusal(&Refusal::AllNodes("never".into())),
+            write_refusal(OLD_VERSION, &Refusal::ThisNode("no".into())),
+            write_refusal(OLD_VERSION, &Refusal::AllNodes("never".into())),
         ];
         crate::golden::check("gateway-admission", &answers.concat());
+        let terms = GatewayTerms {
+            generation: 9,
+            until_s: 10,
+        };
+        let exchange = [
+            write_request(TOKEN, &[4], Some(60)),
+            write_answer(&GatewayIdentity { terms, ..admitted }),
+        ];
+        crate::golden::check("gateway-admission-2", &exchange.concat());
     }
 }

@@ -1,6 +1,5 @@
-//! The gateway token, with which an operator has gateways admitted. It derives from the cluster's
-//! secret, so every member knows it. Like a join token it pins the cluster's authority, but it
-//! admits gateways only.
+//! The gateway token, with which an operator has gateways admitted. Like a join token it pins the
+//! cluster's authority, but it admits gateways only.
 
 use crate::founding::{JoinToken, TokenError};
 use crate::identity::NodeIdentity;
@@ -14,9 +13,9 @@ const JOIN_PREFIX: &str = "hf1-";
 pub struct GatewayToken(pub JoinToken);
 
 impl GatewayToken {
-    /// The gateway token of a node's cluster.
+    /// The token of a cluster that has never replaced it. It derives from the cluster's secret.
     #[must_use]
-    pub fn of(identity: &NodeIdentity) -> Self {
+    pub fn first(identity: &NodeIdentity) -> Self {
         let derived = identity.secret.derive("gateway token");
         let secret = derived.first_chunk().copied().unwrap_or_default();
         Self(JoinToken::new(

@@ -15,6 +15,7 @@
 //!
 //! **Weak:** certificates cannot be revoked yet.
 
+use super::gateway_terms::GatewayTerms;
 use aws_lc_rs::digest::{SHA256, digest};
 use holdfast_core::ids::{ClusterId, NodeId};
 use rcgen::{
@@ -52,7 +53,7 @@ pub fn node_name(node: NodeId, cluster: ClusterId) -> String {
     format!("node-{node}.{cluster}.holdfast")
 }
 
-/// The only name in a gateway's certificate, so no gateway can pass for a node.
+/// The name in a gateway's certificate. No gateway can pass for a node.
 #[must_use]
 pub fn gateway_name(gateway: NodeId, cluster: ClusterId) -> String {
     format!("gateway-{gateway}.{cluster}.holdfast")
@@ -150,14 +151,21 @@ impl Authority {
     pub fn admit(&self, node: NodeId, public_key: &[u8]) -> Result<Vec<u8>, AuthorityError> {
         let names = vec![node_name(node, self.cluster), cluster_name(self.cluster)];
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(public_key, names, usages)
+        self.sign(public_key, names, usages, None)
     }
 
     /// Signs a certificate for a gateway. It is good for clients only, because nobody dials a
     /// gateway.
-    pub fn admit_gateway(&self, gateway: NodeId, public_key: &[u8]) -> Result<Vec<u8>, AuthorityError> {
-        let names = vec![gateway_name(gateway, self.cluster)];
-        self.sign(public_key, names, vec![ExtendedKeyUsagePurpose::ClientAuth])
+    pub fn admit_gateway(
+        &self,
+        gateway: NodeId,
+        terms: GatewayTerms,
+        public_key: &[u8],
+    ) -> Result<Vec<u8>, AuthorityError> {
+        let mut names = vec![gateway_name(gateway, self.cluster)];
+        names.extend(terms.name(self.cluster));
+        let until_s = terms.expires().then_some(terms.until_s);
+        self.sign(public_key, names, vec![ExtendedKeyUsagePurpose::ClientAuth], until_s)
     }
 
     fn sign(
@@ -165,6 +173,7 @@ impl Authority {
         public_key: &[u8],
         names: Vec<String>,
         usages: Vec<ExtendedKeyUsagePurpose>,
+        until_s: Option<u64>,
     ) -> Result<Vec<u8>, AuthorityError> {
         if public_key.len() != PUBLIC_KEY_BYTES || public_key[0] != 4 {
             return Err(AuthorityError(
@@ -176,6 +185,9 @@ impl Authority {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, own_name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        if let Some(until_s) = until_s {
+            params.not_after = rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(until_s);
+        }
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::new(authority_params(self.cluster), &self.key);

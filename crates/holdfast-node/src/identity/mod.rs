@@ -22,6 +22,7 @@
 
 pub mod authority;
 pub(crate) mod files;
+pub mod gateway_terms;
 
 use crate::peer::TlsCredentials;
 use files::{PUBLIC, SECRET};

@@ -264,7 +264,7 @@ async fn authenticate_gateway(
     mut writer: FrameWriter,
 ) -> Result<(), Refused> {
     let refusal_reason = shared.refusal_reason(&hello).or_else(|| {
-        let is_named = names_gateway(certificate, hello.node, hello.cluster);
+        let is_named = names_gateway(certificate, &hello);
         let refusal = || {
             format!(
                 "the certificate of the connecting gateway is not that of gateway {}",
@@ -277,7 +277,11 @@ async fn authenticate_gateway(
         writer.refuse(&refusal_reason).await;
         return Err(Refused("greeting", refusal_reason));
     }
-    gateway_sessions::welcome(shared, hello, reader, writer)
+    if let Err(why) = shared.receiver.check_gateway(&hello, true).await {
+        writer.refuse(why).await;
+        return Err(Refused("gateway token", why.into()));
+    }
+    gateway_sessions::welcome(shared, hello, certificate, reader, writer)
 }
 
 fn welcome(

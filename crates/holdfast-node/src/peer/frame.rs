@@ -12,6 +12,7 @@
 //! **Weak:** the lengths are believed once the header is read. So a member can make this node
 //! reserve up to [`MESSAGE_BYTES_MAX`] for each of its connections, whose number is limited.
 
+use crate::identity::gateway_terms::GatewayTerms;
 use holdfast_core::ids::{ActorId, ClusterId, NodeId};
 
 /// The core's heads take some hundred bytes. The parts of an upload take up to 2.3 MiB, a hundred
@@ -200,6 +201,20 @@ const HELLO_BYTES: usize = 8 + 2 + 1 + 2 + 2 + 16 + 8 + 8 + 8 + 16 + 16;
 const HELLO_BYTES_MAX: usize = 1024;
 
 impl Hello {
+    /// A gateway has no disk, so `actor` and `boot` carry the terms of its certificate.
+    #[must_use]
+    pub const fn gateway_terms(&self) -> GatewayTerms {
+        GatewayTerms {
+            generation: self.actor.0,
+            until_s: self.boot,
+        }
+    }
+
+    #[must_use]
+    pub const fn is_of_level_1(&self) -> bool {
+        self.format_levels.1 < 2
+    }
+
     /// The bytes of the greeting, which are the head of a frame of kind `Hello`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::info;
@@ -36,6 +36,8 @@ const BOUNDS: PeerLimits = PeerLimits {
 /// A gateway sends a ping every few seconds on its connection for small messages. After this long
 /// without one it is gone.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A message is taken only if the gateway's token and certificate were checked this recently.
+pub(crate) const GATEWAY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// The gateways that are connected.
 #[derive(Debug, Default)]
@@ -46,6 +48,8 @@ pub struct GatewaySessions {
 #[derive(Debug)]
 struct Session {
     id: u128,
+    certificate: Vec<u8>,
+    is_of_level_1: bool,
     outbox: Arc<PeerOutbox>,
     connections: Vec<AbortHandle>,
 }
@@ -79,7 +83,29 @@ impl GatewaySessions {
         self.lock().len()
     }
 
-    fn begin(&self, hello: &Hello) -> Result<Arc<PeerOutbox>, Refused> {
+    pub fn retain(&self, is_trusted: impl Fn(&[u8]) -> bool) {
+        let mut sessions = self.lock();
+        sessions.retain(|_, session| {
+            let stays = is_trusted(&session.certificate);
+            if !stays {
+                session.end();
+            }
+            stays
+        });
+    }
+
+    pub fn renewable(&self) -> Vec<NodeId> {
+        self.lock()
+            .iter()
+            .filter_map(|(id, session)| (!session.is_of_level_1).then_some(*id))
+            .collect()
+    }
+
+    pub fn is_of_level_1(&self, id: NodeId) -> bool {
+        self.lock().get(&id).is_some_and(|session| session.is_of_level_1)
+    }
+
+    fn begin(&self, hello: &Hello, certificate: &[u8]) -> Result<Arc<PeerOutbox>, Refused> {
         let mut sessions = self.lock();
         if sessions.len() >= GATEWAYS_MAX && !sessions.contains_key(&hello.node) {
             return Err(Refused(
@@ -94,6 +120,8 @@ impl GatewaySessions {
         outbox.open();
         let session = Session {
             id: hello.session,
+            certificate: certificate.to_vec(),
+            is_of_level_1: hello.is_of_level_1(),
             outbox: outbox.clone(),
             connections: Vec::new(),
         };
@@ -143,10 +171,16 @@ impl GatewaySessions {
 }
 
 /// Takes over the connection of a gateway whose certificate was checked.
-pub fn welcome(shared: &Arc<Shared>, hello: Hello, reader: FrameReader, writer: FrameWriter) -> Result<(), Refused> {
+pub fn welcome(
+    shared: &Arc<Shared>,
+    hello: Hello,
+    certificate: &[u8],
+    reader: FrameReader,
+    writer: FrameWriter,
+) -> Result<(), Refused> {
     let is_small = hello.lane == Lane::GatewaySmall;
     let outbox = if is_small {
-        shared.gateways.begin(&hello)?
+        shared.gateways.begin(&hello, certificate)?
     } else {
         shared.gateways.join(&hello)?
     };
@@ -196,6 +230,7 @@ async fn converse(
 async fn receive(shared: &Shared, hello: &Hello, outbox: &PeerOutbox, mut reader: FrameReader) -> WireError {
     let silence = sleep(SILENCE_MAX);
     tokio::pin!(silence);
+    let mut check_at = Instant::now();
     loop {
         let frame = tokio::select! {
             frame = reader.next() => frame,
@@ -205,10 +240,19 @@ async fn receive(shared: &Shared, hello: &Hello, outbox: &PeerOutbox, mut reader
         };
         match frame {
             Ok(frame) if frame.kind == FrameKind::Message => {
+                if Instant::now() >= check_at {
+                    if let Err(why) = shared.receiver.check_gateway(hello, false).await {
+                        return WireError::Io(io::Error::other(why));
+                    }
+                    check_at = Instant::now() + GATEWAY_CHECK_EVERY;
+                }
                 outbox.counters.received.fetch_add(1, Ordering::Relaxed);
-                shared.receiver.gateway_message(hello.node, frame.head, frame.payload);
+                shared.receiver.gateway_message(hello, frame.head, frame.payload);
             }
             Ok(frame) if frame.kind == FrameKind::Ping => {
+                if let Err(why) = shared.receiver.check_gateway(hello, true).await {
+                    return WireError::Io(io::Error::other(why));
+                }
                 silence.as_mut().reset(tokio::time::Instant::now() + SILENCE_MAX);
                 outbox.request_pong();
             }

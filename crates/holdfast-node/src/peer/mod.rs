@@ -37,6 +37,7 @@ mod tls;
 pub use accept::configure_socket;
 pub use frame::Hello;
 pub use frame_io::{Frame, FrameReader, FrameWriter, WireError};
+pub(crate) use gateway_sessions::GATEWAY_CHECK_EVERY;
 #[cfg(test)]
 pub use handshake::accept as accept_tls;
 pub use handshake::{HandshakeError, TlsConnection, dial as dial_tls};
@@ -51,6 +52,7 @@ use crate::random::random_u128;
 
 use bytes::Bytes;
 use frame::Lane;
+use futures_util::future::BoxFuture;
 use holdfast_core::ids::{ActorId, NodeId};
 use outbox::{OutgoingMessage, PeerOutbox};
 use rustls::{ClientConfig, ServerConfig};
@@ -74,8 +76,14 @@ pub trait PeerReceiver: Send + Sync + 'static {
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
     /// A message from a gateway, which may ask for far less than a member.
-    fn gateway_message(&self, from: NodeId, head: Bytes, payload: Bytes) {
+    fn gateway_message(&self, from: &Hello, head: Bytes, payload: Bytes) {
         let _ = (from, head, payload);
+    }
+    /// Whether a gateway is still served, or why not. `is_idle`: no message depends on the answer,
+    /// so it is not worth a request to other members.
+    fn check_gateway(&self, gateway: &Hello, is_idle: bool) -> BoxFuture<'static, Result<(), &'static str>> {
+        let _ = (gateway, is_idle);
+        Box::pin(async { Ok(()) })
     }
 }
 
@@ -337,6 +345,23 @@ impl PeerConnections {
             peer.redial.notify_one();
         }
         Ok(())
+    }
+
+    /// Disconnects the gateways whose certificates, in DER, fail this test.
+    pub fn retain_gateways(&self, is_trusted: impl Fn(&[u8]) -> bool) {
+        self.shared.gateways.retain(is_trusted);
+    }
+
+    /// The connected gateways that can renew their certificates.
+    #[must_use]
+    pub fn renewable_gateways(&self) -> Vec<NodeId> {
+        self.shared.gateways.renewable()
+    }
+
+    /// Whether this is a connected gateway of format level 1.
+    #[must_use]
+    pub fn is_gateway_of_level_1(&self, id: NodeId) -> bool {
+        self.shared.gateways.is_of_level_1(id)
     }
 
     /// How many gateways are connected.

@@ -10,11 +10,13 @@ use super::handshake::{self, TlsConnection};
 use super::outbox::{OutgoingMessage, PeerOutbox, SendOutcome};
 use super::tls::server_name;
 use super::{CredentialsError, PeerLimits, TlsCredentials, random_u128};
+use crate::identity::gateway_terms::GatewayTerms;
 use bytes::Bytes;
 use holdfast_core::ids::{ActorId, NodeId};
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -44,10 +46,13 @@ struct NodeConnection {
     id: NodeId,
     address: Mutex<String>,
     outbox: PeerOutbox,
+    /// As of its last greeting.
+    is_of_level_1: AtomicBool,
 }
 
 struct Shared {
     credentials: TlsCredentials,
+    terms: GatewayTerms,
     tls: Arc<ClientConfig>,
     process: u128,
     format_levels: (u16, u16),
@@ -64,12 +69,14 @@ impl NodeConnections {
     /// Without any connection yet. Fails when the certificate cannot be used.
     pub fn new(
         credentials: TlsCredentials,
+        terms: GatewayTerms,
         format_levels: (u16, u16),
         receiver: Arc<dyn NodeReceiver>,
     ) -> Result<Self, CredentialsError> {
         let tls = credentials.client()?;
         let shared = Shared {
             credentials,
+            terms,
             tls,
             process: random_u128(),
             format_levels,
@@ -105,6 +112,7 @@ impl NodeConnections {
             let host = Arc::new(NodeConnection {
                 id,
                 address: Mutex::new(address),
+                is_of_level_1: AtomicBool::new(true),
                 outbox: PeerOutbox::new(small_queue_bytes_max, bulk_queue_bytes_max),
             });
             let dialling = tokio::spawn(keep_dialling(self.shared.clone(), host.clone()));
@@ -119,6 +127,26 @@ impl NodeConnections {
             Some((host, _)) => host.outbox.push(OutgoingMessage { head, payload }),
             None => SendOutcome::Down,
         }
+    }
+
+    /// Whether this node runs a release of format level 1.
+    pub fn is_of_level_1(&self, id: NodeId) -> bool {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        nodes
+            .get(&id)
+            .is_some_and(|(host, _)| host.is_of_level_1.load(Ordering::Relaxed))
+    }
+
+    /// The first connected node of a later level, counted round from this id.
+    pub fn next_of_level_2(&self, from: NodeId) -> Option<NodeId> {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = nodes
+            .range(from..)
+            .chain(nodes.range(..from))
+            .map(|(_, (host, _))| host);
+        hosts
+            .find(|host| host.outbox.is_up() && !host.is_of_level_1.load(Ordering::Relaxed))
+            .map(|host| host.id)
     }
 
     /// Every node with its address, and whether it is connected.
@@ -230,12 +258,13 @@ async fn dial(
         let TlsConnection {
             mut reader, mut writer, ..
         } = handshake::dial(stream, shared.tls.clone(), name).await?;
-        reader.hello().await?;
+        let theirs = reader.hello().await?;
+        host.is_of_level_1.store(theirs.is_of_level_1(), Ordering::Relaxed);
         let hello = Hello {
             cluster: credentials.cluster,
             node: credentials.node,
-            actor: ActorId(0),
-            boot: 0,
+            actor: ActorId(shared.terms.generation),
+            boot: shared.terms.until_s,
             format_levels: shared.format_levels,
             process: shared.process,
             session,

@@ -9,6 +9,7 @@
 //! client without certificate may only register as a node (rule L7) or ask for admission as a
 //! gateway, and says so by its ALPN.
 
+use super::Hello;
 use crate::identity::authority::{cluster_name, gateway_name, node_name};
 use holdfast_core::ids::{ClusterId, NodeId};
 use rustls::client::danger::ServerCertVerifier;
@@ -178,9 +179,10 @@ fn names(certificate: &CertificateDer<'_>, name: String) -> bool {
     ParsedCertificate::try_from(certificate).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
 }
 
-/// Whether a certificate that the authority signed names this gateway.
-pub fn names_gateway(certificate: &CertificateDer<'_>, gateway: NodeId, cluster: ClusterId) -> bool {
-    names(certificate, gateway_name(gateway, cluster))
+/// Whether a certificate that the authority signed names the gateway and the terms of this greeting.
+pub fn names_gateway(certificate: &CertificateDer<'_>, hello: &Hello) -> bool {
+    let terms = hello.gateway_terms().name(hello.cluster);
+    names(certificate, gateway_name(hello.node, hello.cluster)) && terms.is_none_or(|terms| names(certificate, terms))
 }
 
 /// aws-lc-rs with AES-128-GCM as first choice.

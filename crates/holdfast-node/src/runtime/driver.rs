@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use holdfast_core::effect::Effect;
 use holdfast_core::ids::NodeId;
-use holdfast_core::message::Message;
 use holdfast_core::node::Input;
+use holdfast_core::request::WriteFault;
 use holdfast_core::storage::{ChunkToken, ChunkWriteError, ReadError, WriteSeq};
 use holdfast_core::time::Now;
 use holdfast_core::wire::message::{decode, encode};
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 
 use super::address_book::is_moves_message;
 use super::{Core, Inner, StopReason};
+use crate::gateway::level_1::fault_of_level_2;
 use crate::peer::{Hello, PeerReceiver, SendOutcome};
 
 /// How long after messages to a member were dropped this node compares its data with it.
@@ -84,8 +86,14 @@ impl Inner {
 
     pub(super) fn apply_effect(&self, effect: Effect) {
         match effect {
-            Effect::Send(to, envelope) => {
+            Effect::Send(to, mut envelope) => {
                 let Some(peers) = self.peers.get() else { return };
+                if let Some(fault) = fault_of_level_2(&mut envelope.message)
+                    && peers.is_gateway_of_level_1(to)
+                {
+                    // The client tries again, and by then the gateway has read the bucket anew.
+                    *fault = WriteFault::Overloaded;
+                }
                 let (head, payload) = encode(&envelope);
                 match peers.send(to, head, payload) {
                     SendOutcome::Queued | SendOutcome::Down => {}
@@ -237,32 +245,19 @@ impl PeerReceiver for PeerEvents {
         }
     }
 
-    fn gateway_message(&self, from: NodeId, head: Bytes, payload: Bytes) {
-        match decode(head, payload) {
-            // A gateway may forward client requests, answer a home that asks whether a write is
-            // still wanted, and look up nodes. Nothing else.
-            Ok(envelope)
-                if matches!(
-                    envelope.message,
-                    Message::Forward { .. } | Message::LeaseGrant { .. } | Message::Find { .. }
-                ) =>
-            {
-                self.feed(Input::Peer(from, envelope));
-            }
-            Ok(_) => {
-                tracing::warn!(
-                    gateway = %from,
-                    "ignored a message that gateways must not send; check who runs this gateway"
-                )
-            }
-            Err(error) => {
-                tracing::warn!(
-                    gateway = %from,
-                    ?error,
-                    "ignored a message that cannot be decoded; run gateway and nodes in the same version"
-                );
-            }
+    fn gateway_message(&self, from: &Hello, head: Bytes, payload: Bytes) {
+        if let Some(inner) = self.inner.upgrade() {
+            inner.receive_from_gateway(from, head, payload);
         }
+    }
+
+    fn check_gateway(&self, gateway: &Hello, is_idle: bool) -> BoxFuture<'static, Result<(), &'static str>> {
+        let (node, gateway) = (self.inner.upgrade().and_then(|inner| inner.running()), *gateway);
+        Box::pin(async move {
+            node.ok_or("this node is stopping")?
+                .check_gateway(&gateway, is_idle)
+                .await
+        })
     }
 
     fn up(&self, peer: &Hello) {

@@ -15,6 +15,8 @@ mod datagram;
 mod direct_transfers;
 mod driver;
 mod events;
+mod gateway_messages;
+mod gateway_token;
 mod local_chunks;
 mod member_search;
 mod membership;
@@ -47,10 +49,9 @@ use holdfast_core::request::Answer;
 use holdfast_core::storage::Storage;
 use holdfast_store::Engine;
 use tokio::net::TcpListener;
-use tokio::sync::{broadcast, oneshot, watch};
+use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 
-use crate::client::{ClusterClient, ClusterClientConfig, context_key};
-use crate::gateway::GatewayAdmission;
+use crate::client::{ClusterClient, ClusterClientConfig, WeakClusterClient, context_key};
 use crate::gossip::GossipSocket;
 use crate::identity::{NodeIdentity, StoreHistory, record_store_history, store_history};
 use crate::peer::{self, PeerConnections, UnauthenticatedHandler};
@@ -76,6 +77,8 @@ struct Inner {
     /// The same store, for reads of chunks that need no lock.
     chunks: Engine,
     peers: OnceLock<PeerConnections>,
+    client: OnceLock<WeakClusterClient>,
+    gateway_tasks: Arc<Semaphore>,
     gossip_socket: OnceLock<GossipSocket>,
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
     disk_reported_us: AtomicU64,
@@ -158,6 +161,8 @@ impl RunningNode {
             chunks: engine.clone(),
             core: Mutex::new(Core { node, engine }),
             peers: OnceLock::new(),
+            client: OnceLock::new(),
+            gateway_tasks: Arc::new(Semaphore::new(gateway_messages::GATEWAY_TASKS_MAX)),
             gossip_socket: OnceLock::new(),
             disk_reported_us: AtomicU64::new(0),
             waiting: Mutex::new(HashMap::new()),
@@ -182,7 +187,6 @@ impl RunningNode {
         let address = address.map_err(StartError::NodePort)?;
         inner.gossip(address)?;
         tokio::spawn(timer::run(Arc::downgrade(&inner)));
-        inner.connect(actor, boot, listener, config.registration_handler)?;
         let client = ClusterClient::new(
             inner.clone(),
             ClusterClientConfig {
@@ -192,6 +196,8 @@ impl RunningNode {
                 commit_within_ms: config.gc.commit_within_ms,
             },
         );
+        let _ = inner.client.set(WeakClusterClient::of(&client));
+        inner.connect(actor, boot, listener, config.registration_handler)?;
         Ok(Self { inner, client })
     }
 
@@ -276,11 +282,11 @@ impl Inner {
             credentials: self.identity.credentials(),
             actor,
             boot,
-            format_levels: (1, 1),
+            format_levels: (1, holdfast_core::wire::FORMAT_LEVEL),
             members: peer_addresses(&self.address_book.peers()),
             limits: peer::PeerLimits::default(),
             registration_handler,
-            gateway_handler: Some(self.admission()),
+            gateway_handler: Some(gateway_token::admission(Arc::downgrade(self))),
         };
         let receiver = Arc::new(driver::PeerEvents::new(self));
         let peers = PeerConnections::start(config, listener, receiver).map_err(StartError::Credentials)?;
@@ -289,11 +295,10 @@ impl Inner {
         Ok(())
     }
 
-    /// Every member admits gateways.
-    fn admission(&self) -> Arc<dyn UnauthenticatedHandler> {
-        let address_book = Arc::clone(&self.address_book);
-        let nodes = Box::new(move || address_book.peers().into_iter().collect());
-        GatewayAdmission::new(self.identity.clone(), self.cluster.root.clone(), nodes)
+    /// `None`: the node was dropped.
+    fn running(self: &Arc<Self>) -> Option<RunningNode> {
+        let (inner, client) = (self.clone(), self.client.get()?.upgrade()?);
+        Some(RunningNode { inner, client })
     }
 
     fn lock_core(&self) -> std::sync::MutexGuard<'_, Core> {

@@ -92,8 +92,8 @@ impl PeerReceiver for Recorder {
         let _ = self.0.send(Event::Down(peer));
     }
 
-    fn gateway_message(&self, from: NodeId, head: Bytes, payload: Bytes) {
-        let _ = self.0.send(Event::Guest(from, head, payload));
+    fn gateway_message(&self, from: &Hello, head: Bytes, payload: Bytes) {
+        let _ = self.0.send(Event::Guest(from.node, head, payload));
     }
 }
 

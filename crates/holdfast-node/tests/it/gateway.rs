@@ -35,9 +35,9 @@ use crate::registry::{founded, start};
 const SOON: Duration = Duration::from_secs(30);
 
 /// A cluster of one node, its address, and its gateway token.
-async fn alone(scratch: &TestDirectory) -> (RunningNode, SocketAddr, GatewayToken) {
+pub async fn alone(scratch: &TestDirectory) -> (RunningNode, SocketAddr, GatewayToken) {
     let (data, identity, listener) = founded(scratch, 1).await;
-    let (address, token) = (listener.local_addr().expect("address"), GatewayToken::of(&identity));
+    let (address, token) = (listener.local_addr().expect("address"), GatewayToken::first(&identity));
     (start(data, identity, listener).await, address, token)
 }
 
@@ -58,7 +58,7 @@ impl NodeReceiver for Told {
 }
 
 /// Connections like those of an admitted gateway, on which a test can send any message.
-fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedReceiver<Option<Message>>) {
+pub fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedReceiver<Option<Message>>) {
     let (sender, told) = mpsc::unbounded_channel();
     let credentials = TlsCredentials {
         cluster: admitted.cluster,
@@ -67,7 +67,7 @@ fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedRec
         certificate: admitted.certificate.clone(),
         key: admitted.key.clone(),
     };
-    let hosts = NodeConnections::new(credentials, (1, 1), Arc::new(Told(sender))).expect("usable");
+    let hosts = NodeConnections::new(credentials, admitted.terms, (1, 2), Arc::new(Told(sender))).expect("usable");
     hosts.connect(admitted.known_nodes.clone());
     (hosts, told)
 }
@@ -76,8 +76,8 @@ fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedRec
 async fn a_gateway_reads_and_writes_like_a_node() {
     let scratch = TestDirectory::new();
     let (node, address, token) = alone(&scratch).await;
-    let admitted = request_admission(address, &token).await.expect("admitted");
-    let another = request_admission(address, &token).await.expect("admitted");
+    let admitted = request_admission(address, &token, 600).await.expect("admitted");
+    let another = request_admission(address, &token, 600).await.expect("admitted");
     assert_ne!(admitted.gateway, another.gateway, "a new id for each start");
     let rests = Arc::new(AtomicUsize::new(0));
     let rested = rests.clone();
@@ -161,17 +161,20 @@ async fn only_gateways_with_the_token_of_this_cluster_are_admitted() {
         cluster, fingerprint, ..
     } = token.0;
     let guessed = GatewayToken(JoinToken::new(cluster, fingerprint, [7; 16]));
-    let refused = request_admission(address, &guessed).await.err().expect("refused");
+    let refused = request_admission(address, &guessed, 600).await.err().expect("refused");
     assert!(
         matches!(&refused, GatewayAdmissionError::Refused(why) if why.contains("not valid")),
         "{refused:?}"
     );
     let foreign = GatewayToken(JoinToken::new(cluster, [7; 32], token.0.secret.0));
-    let refused = request_admission(address, &foreign).await.err().expect("refused");
+    let refused = request_admission(address, &foreign, 600).await.err().expect("refused");
     assert!(matches!(refused, GatewayAdmissionError::WrongCluster(_)), "{refused:?}");
     let (closed, nowhere) = listener().await;
     drop(closed);
-    let nobody = request_admission(nowhere, &token).await.err().expect("nobody answers");
+    let nobody = request_admission(nowhere, &token, 600)
+        .await
+        .err()
+        .expect("nobody answers");
     assert!(matches!(nobody, GatewayAdmissionError::Retry(_)), "{nobody:?}");
     node.stop().await.expect("stops");
 }
@@ -204,7 +207,7 @@ async fn silent_connections_do_not_keep_gateways_out() {
     for _ in 0..40 {
         silent.push(anonymous_connection(node.identity(), address).await);
     }
-    request_admission(address, &token)
+    request_admission(address, &token, 600)
         .await
         .expect("admitted at the first attempt");
     drop(silent);
@@ -217,7 +220,7 @@ async fn silent_connections_do_not_keep_gateways_out() {
 async fn messages_that_only_members_may_send_are_ignored_from_a_gateway() {
     let scratch = TestDirectory::new();
     let (node, address, token) = alone(&scratch).await;
-    let admitted = request_admission(address, &token).await.expect("admitted");
+    let admitted = request_admission(address, &token, 600).await.expect("admitted");
     let (hosts, mut told) = connected(&admitted);
     let mut next = async || timeout(SOON, told.recv()).await.expect("in time").expect("open");
     assert_eq!(next().await, None, "it is connected");

@@ -6,6 +6,7 @@ use crate::refusals::assert_undisturbed;
 use bytes::Bytes;
 use holdfast_core::ids::{ActorId, NodeId};
 use holdfast_node::identity::authority::{Authority, generate_key, node_name, public_key};
+use holdfast_node::identity::gateway_terms::GatewayTerms;
 use holdfast_node::peer::frame::{FrameKind, Hello, Lane, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
 use holdfast_node::peer::{
     NodeConnections, NodeReceiver, PeerLimits, SendOutcome, TlsConnection, TlsCredentials, WireError, dial_tls,
@@ -53,7 +54,8 @@ struct Gateway {
 impl Gateway {
     fn start(credentials: TlsCredentials, nodes: &[TestNode]) -> Self {
         let (sender, heard) = mpsc::unbounded_channel();
-        let hosts = NodeConnections::new(credentials, (1, 1), Arc::new(Recorder(sender))).expect("usable");
+        let hosts = NodeConnections::new(credentials, GatewayTerms::default(), (1, 1), Arc::new(Recorder(sender)))
+            .expect("usable");
         hosts.connect(nodes.iter().map(|node| (node.id(), node.address.to_string())).collect());
         Self { hosts, heard }
     }
@@ -90,7 +92,9 @@ fn credentials(nodes: &[TestNode], gateway: NodeId) -> TlsCredentials {
         cluster: identity.cluster,
         node: gateway,
         authority: identity.authority.clone(),
-        certificate: authority.admit_gateway(gateway, &public).expect("certificate"),
+        certificate: authority
+            .admit_gateway(gateway, GatewayTerms::default(), &public)
+            .expect("certificate"),
         key,
     }
 }
@@ -249,8 +253,8 @@ async fn a_gateways_certificate_makes_no_member_and_no_other_gateway() {
     let hello = |node: NodeId, lane: Lane| Hello {
         cluster: credentials.cluster,
         node,
-        actor: ActorId(1),
-        boot: 1,
+        actor: ActorId(0),
+        boot: 0,
         format_levels: (1, 1),
         process: 1,
         session: 1,

@@ -7,6 +7,7 @@ mod cluster;
 mod cost;
 mod founding;
 mod gateway;
+mod gateway_secrets;
 mod gateway_sessions;
 mod gossip;
 mod joining;

@@ -9,6 +9,7 @@
 pub mod sign;
 pub(crate) mod v2;
 pub mod v4;
+mod without_secret;
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use sha1::Sha1;
@@ -17,6 +18,7 @@ use crate::checksum::from_base64;
 use crate::error::ErrorCode::SignatureDoesNotMatch;
 use crate::error::{S3Error, S3Result};
 use v4::{ChunkSignatures, Scope, SignedHead};
+pub use without_secret::DetachedSignature;
 
 pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
 
@@ -35,6 +37,13 @@ enum Signed {
     V2(Vec<String>),
 }
 
+#[derive(Clone, Copy)]
+enum KeyMaterial<'a> {
+    Secret(&'a str),
+    /// The first HMAC of SigV4: that of the day, under the secret.
+    DayKey([u8; 32]),
+}
+
 /// What a verified signature says of the body.
 pub enum SignedPayload {
     Unsigned,
@@ -50,13 +59,20 @@ pub enum SignedPayload {
 impl Signature {
     /// Verifies the signature with the secret of [`Signature::key_id`].
     pub fn verify(&self, secret: &str) -> S3Result<SignedPayload> {
+        self.verify_with(KeyMaterial::Secret(secret))
+    }
+
+    fn verify_with(&self, material: KeyMaterial<'_>) -> S3Result<SignedPayload> {
         let verified = match &self.signed {
-            Signed::HeadV4(head) => head.verify(secret, &self.provided),
+            Signed::HeadV4(head) => head.verify(material, &self.provided),
             Signed::PolicyV4(scope, policy) => scope
-                .key(secret)
+                .key(material)
                 .verify(policy, &self.provided)
                 .map(|()| SignedPayload::Unsigned),
             Signed::V2(strings) => {
+                let KeyMaterial::Secret(secret) = material else {
+                    return Err(self.refusal());
+                };
                 let provided = from_base64(&self.provided).unwrap_or_default();
                 let fits = |text: &String| hmac::<Sha1>(secret.as_bytes(), text).verify_slice(&provided).is_ok();
                 let payload = strings.iter().any(fits).then_some(SignedPayload::Unsigned);

@@ -9,7 +9,7 @@ use http::header::{AUTHORIZATION, DATE};
 use http::request::Parts;
 use sha2::{Digest, Sha256};
 
-use super::{CONTENT_SHA256, Signature, Signed, SignedPayload, hmac, mismatch, v2};
+use super::{CONTENT_SHA256, KeyMaterial, Signature, Signed, SignedPayload, hmac, mismatch, v2};
 use crate::checksum::{from_hex, hex};
 use crate::error::ErrorCode::{
     self, AccessDenied, AuthorizationHeaderMalformed, AuthorizationQueryParametersError, InvalidArgument,
@@ -124,7 +124,7 @@ pub(super) struct Scope {
     date: String,
     signed_s: u64,
     /// `20260102/us-east-1/s3/aws4_request`.
-    text: String,
+    pub(super) text: String,
 }
 
 impl Scope {
@@ -151,10 +151,13 @@ impl Scope {
         }
     }
 
-    pub(super) fn key(&self, secret: &str) -> SigningKey {
+    pub(super) fn key(&self, material: KeyMaterial<'_>) -> SigningKey {
         let step = |key: &[u8], part: &str| -> [u8; 32] { hmac::<Sha256>(key, part).finalize().into_bytes().into() };
         let (day, rest) = self.text.split_once('/').unwrap_or_default();
-        let first = step(["AWS4", secret].concat().as_bytes(), day);
+        let first = match material {
+            KeyMaterial::Secret(secret) => step(["AWS4", secret].concat().as_bytes(), day),
+            KeyMaterial::DayKey(key) => key,
+        };
         SigningKey(rest.split('/').fold(first, |key, part| step(&key, part)))
     }
 
@@ -187,7 +190,7 @@ impl SigningKey {
 
 /// The head of a request, in the form in which it is signed.
 pub(super) struct SignedHead {
-    scope: Scope,
+    pub(super) scope: Scope,
     canonical_request: String,
     /// The same with the path as it was sent, if that differs. Some clients sign `=` or `%2F` as
     /// they send it. Both forms name the same key.
@@ -241,12 +244,15 @@ impl SignedHead {
     }
 
     pub(super) fn sign(&self, secret: &str) -> String {
-        let mac = hmac::<Sha256>(&self.scope.key(secret).0, &self.string_to_sign(&self.canonical_request));
+        let mac = hmac::<Sha256>(
+            &self.scope.key(KeyMaterial::Secret(secret)).0,
+            &self.string_to_sign(&self.canonical_request),
+        );
         hex(&mac.finalize().into_bytes())
     }
 
-    pub(super) fn verify(&self, secret: &str, provided: &str) -> S3Result<SignedPayload> {
-        let key = self.scope.key(secret);
+    pub(super) fn verify(&self, material: KeyMaterial<'_>, provided: &str) -> S3Result<SignedPayload> {
+        let key = self.scope.key(material);
         let verify = |request: &str| key.verify(&self.string_to_sign(request), provided);
         if let Err(error) = verify(&self.canonical_request)
             && self.as_sent.as_deref().is_none_or(|request| verify(request).is_err())

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Subcommand;
-use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, GATEWAY_TOKEN, ROOT_KEY};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::checksum::hex;
 use serde_json::{Value, json};
@@ -12,9 +12,13 @@ use crate::client::connection::RestArgs;
 use crate::client::list::short_date;
 use crate::client::print::{Printer, table};
 use crate::client::rest::{RestClient, list, text};
+use crate::client::share::duration_s;
 use crate::dev::quote;
 use crate::failure::{Changes, Failure};
 use crate::secret_file;
+
+const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
+                              Gateways of release 0.1.0 cannot use it: upgrade them.";
 
 #[derive(Subcommand, Debug)]
 pub enum SecretCommand {
@@ -25,12 +29,18 @@ pub enum SecretCommand {
         rest: RestArgs,
     },
     /// Replace a secret, and print the new value. The old one stops working
+    ///
+    /// Upgrade all gateways before you first replace gateway-token or root-key: those of release 0.1.0
+    /// stop working then.
     Replace {
         /// A name from `holdfast secret list`, or the id of an access key
         name: String,
         /// File with the new value [default: a random one]
         #[arg(long = "from-file", value_name = "FILE", value_parser = secret_file::read_argument)]
         value: Option<String>,
+        /// For a planned change of gateway-token: the old one works this much longer, for example 1h
+        #[arg(long = "keep-old", value_name = "DURATION", value_parser = |text: &str| duration_s(text).ok_or("write it like 30m, 1h or 2d"))]
+        keep_old_s: Option<u64>,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -55,20 +65,34 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
                 out.lines(rows, || Value::Null)?;
             }
         }
-        SecretCommand::Replace { name, value, rest } => {
-            replace(&RestClient::from_args(&rest)?, &name, value, &mut out).await?;
+        SecretCommand::Replace {
+            name,
+            value,
+            keep_old_s,
+            rest,
+        } => {
+            replace(&RestClient::from_args(&rest)?, &name, value, keep_old_s, &mut out).await?;
         }
     }
     out.finish()
 }
 
-async fn replace(rest: &RestClient, name: &str, value: Option<String>, out: &mut Printer) -> Result<(), Failure> {
+async fn replace(
+    rest: &RestClient,
+    name: &str,
+    value: Option<String>,
+    keep_old_s: Option<u64>,
+    out: &mut Printer,
+) -> Result<(), Failure> {
     // The operator's own secrets are drawn here, so that a lost answer cannot lock the operator out.
     let is_drawn = value.is_none() && [ROOT_KEY, ADMIN_TOKEN].contains(&name);
     let is_chosen = value.is_some();
     let value = value.or_else(|| is_drawn.then(|| hex(&random_bytes::<20>())));
     match rest
-        .post(&["secrets", name, "replace"], json!({ "value": value }))
+        .post(
+            &["secrets", name, "replace"],
+            json!({ "value": value, "keep_old_s": keep_old_s }),
+        )
         .await
     {
         Ok(mut answer) => {
@@ -79,6 +103,9 @@ async fn replace(rest: &RestClient, name: &str, value: Option<String>, out: &mut
             print(&answer, out)?;
             if !out.is_json() {
                 let _ = writeln!(std::io::stderr(), "Replaced {name}.");
+                if name == GATEWAY_TOKEN {
+                    let _ = writeln!(std::io::stderr(), "{GATEWAY_ADVICE}");
+                }
             }
             Ok(())
         }

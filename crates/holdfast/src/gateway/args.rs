@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_node::gateway::CERTIFICATE_LIFE_S_MAX;
 
 use crate::byte_size::ByteSize;
 use crate::config::{LogFormat, NodeSettings};
@@ -28,7 +29,7 @@ pub struct GatewayArgs {
         conflicts_with = "token_file"
     )]
     pub token: Option<String>,
-    /// File with the gateway token; the gateway waits for it
+    /// File with the gateway token; the gateway waits for it, and takes up a new token while it runs
     #[arg(long, env = "HOLDFAST_GATEWAY_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
     /// Name of this gateway, for people [default: the host name]
@@ -89,6 +90,17 @@ pub struct GatewayArgs {
         help_heading = "Security"
     )]
     pub admin_token: Option<String>,
+    /// Seconds for which this gateway's certificate toward the nodes is valid, from 10 to 86400; it
+    /// is renewed after a third of that time, which is a day by default
+    #[arg(
+        long,
+        env = "HOLDFAST_GATEWAY_CERTIFICATE_S",
+        value_name = "SECONDS",
+        default_value_t = CERTIFICATE_LIFE_S_MAX,
+        value_parser = clap::value_parser!(u32).range(10..=i64::from(CERTIFICATE_LIFE_S_MAX)),
+        help_heading = "Security"
+    )]
+    pub certificate_s: u32,
 
     /// Client connections at a time, on both ports together [default: 4096, or what open files and
     /// memory allow]

@@ -23,38 +23,52 @@ pub enum TokenSource<'a> {
 }
 
 /// Why a gateway is not admitted.
-enum JoinError {
+pub enum JoinError {
     /// Worth another try. Each text says what one seed answered.
     Retry(Vec<String>),
     /// An operator must act.
     Final(Failure),
 }
 
+impl std::fmt::Display for JoinError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Retry(problems) => f.write_str(&problems.join("; ")),
+            Self::Final(failure) => f.write_str(&failure.what),
+        }
+    }
+}
+
 /// Tries until a node admits this gateway, for as long as it takes: the nodes may start last.
 ///
 /// # Errors
 /// If the token is not valid, a node of its cluster refuses it, or all seeds belong to another cluster.
-pub async fn join_cluster(seeds: &Seeds, token: TokenSource<'_>) -> Result<GatewayIdentity, Failure> {
+pub async fn join_cluster(
+    seeds: &Seeds,
+    source: &TokenSource<'_>,
+    life_s: u32,
+) -> Result<(GatewayIdentity, GatewayToken), Failure> {
     let mut wait = RETRY_MIN;
     loop {
-        match try_seeds(seeds, &token).await {
+        let attempt = async {
+            let token = read(source)?;
+            Ok((try_seeds(seeds, &token, life_s).await?, token))
+        };
+        match attempt.await {
             Ok(admitted) => return Ok(admitted),
             Err(JoinError::Final(failure)) => return Err(failure),
-            Err(JoinError::Retry(problems)) => {
-                warn!(via = %seeds, "not admitted yet, trying again: {}", problems.join("; "));
-            }
+            Err(error) => warn!(via = %seeds, "not admitted yet, trying again: {error}"),
         }
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(RETRY_MAX);
     }
 }
 
-async fn try_seeds(seeds: &Seeds, token: &TokenSource<'_>) -> Result<GatewayIdentity, JoinError> {
-    let token = read(token)?;
+pub async fn try_seeds(seeds: &Seeds, token: &GatewayToken, life_s: u32) -> Result<GatewayIdentity, JoinError> {
     let (addresses, mut problems) = seeds.addresses("").await;
     let mut foreign_count = 0;
     for at in &addresses {
-        let problem = match request_admission(at.address, &token).await {
+        let problem = match request_admission(at.address, token, life_s).await {
             Ok(admitted) => {
                 info!(node = %at, gateway = %admitted.gateway, cluster = %admitted.cluster, "admitted as a gateway");
                 return Ok(admitted);
@@ -81,7 +95,7 @@ fn denied(why: String) -> JoinError {
     JoinError::Final(Failure::new(why, advice).exit(Exit::Denied))
 }
 
-fn read(token: &TokenSource<'_>) -> Result<GatewayToken, JoinError> {
+pub fn read(token: &TokenSource<'_>) -> Result<GatewayToken, JoinError> {
     let mut text = String::new();
     match token {
         TokenSource::Text(token) => text.push_str(token),
@@ -90,7 +104,7 @@ fn read(token: &TokenSource<'_>) -> Result<GatewayToken, JoinError> {
             read.map_err(|error| JoinError::Retry(vec![format!("{} cannot be read: {error}", path.display())]))?;
         }
     }
-    text.parse().map_err(|error| {
+    text.trim_start_matches('\u{feff}').parse().map_err(|error| {
         JoinError::Final(Failure::usage(
             format!("this is not a gateway token: {error}"),
             "copy it from the file gateway-token in a node's data directory; it begins with hfg1-",

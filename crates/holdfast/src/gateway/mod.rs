@@ -3,6 +3,7 @@
 
 mod args;
 mod join;
+mod renewal;
 
 use holdfast_api::serve::Frontends;
 use holdfast_api::server::GatewayServer;
@@ -51,7 +52,7 @@ async fn run_gateway(
     if config.tls.is_none() && !config.s3_bind.ip().is_loopback() {
         warn!("INSECURE: clients are served without TLS on a public address: set --tls-cert and --tls-key");
     }
-    let token = match (&args.token, &args.token_file) {
+    let source = match (&args.token, &args.token_file) {
         (Some(token), _) => TokenSource::Text(token),
         (None, Some(path)) => TokenSource::File(path),
         (None, None) => {
@@ -61,8 +62,8 @@ async fn run_gateway(
             ));
         }
     };
-    let admitted = tokio::select! {
-        admitted = join::join_cluster(&seeds, token) => admitted?,
+    let (admitted, token) = tokio::select! {
+        admitted = join::join_cluster(&seeds, &source, args.certificate_s) => admitted?,
         () = signals.stop_requested() => return Ok(()),
     };
     let running = RunningGateway::start(
@@ -83,7 +84,7 @@ async fn run_gateway(
     let api = service::api_config(&config, limits, admin_token, admitted.root.id.clone());
     let (end_events, events_ended) = watch::channel(false);
     let server = GatewayServer {
-        running,
+        running: running.clone(),
         name: config.name.clone(),
         cluster: admitted.cluster,
         s3: config.s3_advertise.clone(),
@@ -95,7 +96,16 @@ async fn run_gateway(
         gateway = %admitted.gateway, cluster = %admitted.cluster, s3 = config.s3_advertise, rest = config.rest_advertise,
         console = config.console_url(), "ready to serve"
     );
-    let request = frontends.serve_until_stop(&mut signals).await;
+    let renewal = renewal::Renewal {
+        running,
+        seeds,
+        source,
+        life_s: args.certificate_s,
+    };
+    let request = tokio::select! {
+        request = frontends.serve_until_stop(&mut signals) => request,
+        never = renewal.run(admitted, token) => match never {},
+    };
     frontends.delay_stop(request, config.shutdown_delay, &mut signals).await;
     frontends
         .drain(|| {

@@ -55,7 +55,7 @@ pub fn keep_files_current(
             warn_of_unused(config, &current.0, &current.1);
         }
         let (root, token) = last.insert(current);
-        write_files(data_dir, root, token, node.identity())
+        write_files(data_dir, root, token, node.gateway_token())
     };
     update()?;
     Ok(async move {
@@ -102,11 +102,17 @@ fn warn_of_unused(config: &ServerConfig, root: &RootKey, token: &str) {
 }
 
 /// Writes the root key, the admin token and the gateway token into the data directory.
-fn write_files(data_dir: &DataDir, root: &RootKey, admin_token: &str, identity: &NodeIdentity) -> Result<(), Failure> {
+fn write_files(
+    data_dir: &DataDir,
+    root: &RootKey,
+    admin_token: &str,
+    gateway_token: Option<GatewayToken>,
+) -> Result<(), Failure> {
     let text = format!("AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}\n", root.id, root.secret);
     write_if_changed(data_dir, "root-key", &text)?;
-    let gateway_token = GatewayToken::of(identity);
-    write_if_changed(data_dir, GATEWAY_TOKEN_FILE, &format!("{gateway_token}\n"))?;
+    if let Some(gateway_token) = gateway_token {
+        write_if_changed(data_dir, GATEWAY_TOKEN_FILE, &format!("{gateway_token}\n"))?;
+    }
     write_if_changed(data_dir, "admin-token", &format!("{admin_token}\n"))
 }
 
@@ -120,8 +126,8 @@ fn write_if_changed(data_dir: &DataDir, name: &str, text: &str) -> Result<(), Fa
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::ids::{ClusterId, NodeId};
-    use holdfast_node::identity::ClusterSecret;
+    use holdfast_core::ids::ClusterId;
+    use holdfast_node::founding::JoinToken;
 
     use super::*;
 
@@ -130,24 +136,14 @@ mod tests {
     #[test]
     fn the_next_start_accepts_the_files_with_keys_and_tokens() {
         let dir = std::env::temp_dir().join(format!("holdfast-secrets-{}", std::process::id()));
-        let identity = NodeIdentity {
-            cluster: ClusterId(1),
-            node: NodeId(2),
-            name: "two".into(),
-            authority: Vec::new(),
-            authority_key: None,
-            certificate: Vec::new(),
-            key: Vec::new(),
-            secret: ClusterSecret([5; 32]),
-            layout: Vec::new(),
-        };
+        let gateway_token = GatewayToken(JoinToken::new(ClusterId(1), [2; 32], [3; 16]));
         let root = RootKey {
             id: "ROOT".into(),
             secret: "secret".into(),
         };
         for _ in 0..2 {
             let data_dir = DataDir::open(&dir).expect("it can be used");
-            write_files(&data_dir, &root, "token", &identity).expect("written");
+            write_files(&data_dir, &root, "token", Some(gateway_token)).expect("written");
         }
         for name in ["root-key", "admin-token", GATEWAY_TOKEN_FILE] {
             assert!(dir.join(name).exists(), "{name}");

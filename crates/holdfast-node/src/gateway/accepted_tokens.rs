@@ -1,0 +1,104 @@
+//! The gateway tokens that a cluster accepts: the current one, and during a planned change the one
+//! before it. They are the value of a setting, so a replacement holds on every node at once.
+
+use crate::founding::TokenSecret;
+use crate::identity::gateway_terms::GatewayTerms;
+use crate::identity::{from_hex, to_hex};
+
+/// It has no value until the first replacement.
+pub(crate) const GATEWAY_TOKEN_SETTING: &str = "secret/gateway-token";
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AcceptedTokens {
+    /// How often the token was replaced.
+    pub(crate) generation: u64,
+    pub(crate) current: TokenSecret,
+    previous: TokenSecret,
+    /// Unix seconds. 0 unless the change was planned, so that a slow clock revives no token.
+    previous_until_s: u64,
+}
+
+impl AcceptedTokens {
+    /// Reads the value of the setting. `first` is the token of a cluster that has replaced none.
+    pub(crate) fn parse(value: Option<&str>, first: TokenSecret) -> Option<Self> {
+        let Some(value) = value else {
+            return Some(Self {
+                generation: 0,
+                current: first,
+                previous: first,
+                previous_until_s: 0,
+            });
+        };
+        let mut fields = value.split(' ');
+        Some(Self {
+            generation: fields.next()?.parse().ok()?,
+            current: TokenSecret(from_hex(fields.next()?)?),
+            previous: TokenSecret(from_hex(fields.next()?)?),
+            previous_until_s: fields.next()?.parse().ok()?,
+        })
+    }
+
+    /// The value of the setting after a replacement.
+    pub(crate) fn replaced(&self, new: TokenSecret, old_until_s: u64) -> String {
+        let (new, old) = (to_hex(&new.0), to_hex(&self.current.0));
+        format!("{} {new} {old} {old_until_s}", self.generation + 1)
+    }
+
+    fn previous_generation(&self, now_s: u64) -> Option<u64> {
+        self.generation.checked_sub(1).filter(|_| now_s < self.previous_until_s)
+    }
+
+    /// The generation of a token, if it is accepted.
+    pub(crate) fn generation_of(&self, token: &TokenSecret, now_s: u64) -> Option<u64> {
+        if self.current.matches(token) {
+            return Some(self.generation);
+        }
+        self.previous_generation(now_s).filter(|_| self.previous.matches(token))
+    }
+
+    /// Whether a gateway with these terms is still served. The error is for the logs of both sides.
+    pub(crate) fn check(&self, terms: GatewayTerms, now_s: u64) -> Result<(), &'static str> {
+        if terms.generation != self.generation && Some(terms.generation) != self.previous_generation(now_s) {
+            return Err("the token that admitted this gateway was replaced; give the gateway the new token");
+        }
+        if terms.expires() && terms.until_s < now_s {
+            return Err("the certificate of this gateway has expired; the gateway's log says why it was not renewed");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: TokenSecret = TokenSecret([1; 16]);
+    const SECOND: TokenSecret = TokenSecret([2; 16]);
+
+    fn replaced(old_until_s: u64) -> AcceptedTokens {
+        let value = AcceptedTokens::parse(None, FIRST)
+            .unwrap()
+            .replaced(SECOND, old_until_s);
+        assert_eq!(
+            value,
+            format!("1 {} {} {old_until_s}", "02".repeat(16), "01".repeat(16))
+        );
+        AcceptedTokens::parse(Some(&value), FIRST).unwrap()
+    }
+
+    #[test]
+    fn the_old_token_and_its_gateways_end_together() {
+        for (old_until_s, now_s, is_accepted) in [(0, 0, false), (100, 99, true), (100, 100, false)] {
+            let tokens = replaced(old_until_s);
+            assert_eq!(tokens.generation_of(&FIRST, now_s), is_accepted.then_some(0));
+            assert_eq!(tokens.check(GatewayTerms::default(), now_s).is_ok(), is_accepted);
+            assert_eq!(tokens.generation_of(&SECOND, now_s), Some(1));
+            assert_eq!(tokens.generation_of(&TokenSecret([3; 16]), now_s), None);
+        }
+    }
+
+    #[test]
+    fn an_unreadable_value_does_not_revive_the_first_token() {
+        assert!(AcceptedTokens::parse(Some("1 02"), FIRST).is_none());
+    }
+}

@@ -1,0 +1,89 @@
+//! What a gateway may read of the registry, and what it may write there. Nodes decide that.
+//!
+//! **Invariants.** No secret of an access key and no value of a setting under `secret/` goes to a
+//! gateway. A gateway changes no such setting. A row that this version cannot decode passes in
+//! neither direction.
+//!
+//! **Weak:** a gateway of format level 1 needs the secrets of access keys, and gets them. Every
+//! holder of the first gateway token can pass for one.
+
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::SYSTEM_BUCKET;
+use holdfast_core::registry::RegistryEntry;
+use holdfast_core::request::{Answer, PageEntry, Put, PutValue, Request};
+use holdfast_core::wire::rows::{EntryRow, decode_entry_row, encode_entry_with};
+
+use crate::client::secret_fingerprint;
+
+const SECRET_ROWS: &str = "s/secret/";
+/// A gateway reads this setting as a fingerprint, and so notices when the root key is replaced.
+const ROOT_KEY_ROW: &str = "s/secret/root-key";
+/// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation.
+const NODES_ROWS: [&str; 4] = [SECRET_ROWS, "s/token-key", "s/replaced/", "s/signed-out/"];
+
+/// A request names its bucket twice, and either name counts.
+pub(crate) fn concerns_registry(request: &Request) -> bool {
+    let (settings, key) = match request {
+        Request::Put(put) => (&put.settings, Some(&put.key)),
+        Request::Get(get) => (&get.settings, Some(&get.key)),
+        Request::Upload(upload) => (&upload.settings, Some(&upload.key)),
+        Request::WriteChunk(write) => (&write.settings, Some(&write.owner)),
+        Request::ReadChunk(read) => (&read.settings, None),
+        Request::List(list) => (&list.settings, None),
+        Request::Count(settings) => (settings, None),
+    };
+    settings.id == SYSTEM_BUCKET || key.is_some_and(|key| key.bucket == SYSTEM_BUCKET)
+}
+
+pub(crate) fn may_read(row_key: &str) -> bool {
+    !row_key.starts_with(SECRET_ROWS) || row_key == ROOT_KEY_ROW
+}
+
+/// The answer to a read of the registry, as a gateway may see it.
+pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool) -> Option<Answer> {
+    match &mut answer {
+        Answer::Got(got) => {
+            for (_, body) in &mut got.bodies {
+                let mut row = decode_entry_row(&*body).ok()?;
+                let is_secret = row.entry.row_key().starts_with(SECRET_ROWS);
+                match &mut row.entry {
+                    RegistryEntry::Setting(setting) if is_secret => {
+                        setting.value = setting.value.as_deref().map(|value| secret_fingerprint(value).into());
+                    }
+                    RegistryEntry::Key(key) if !needs_key_secrets => key.secret = secret_fingerprint(&key.secret),
+                    _ => continue,
+                }
+                *body = encode_entry_with(&row.entry, &row.extensions).into();
+            }
+        }
+        // The ETag of a row is a hash of it.
+        Answer::Page(page) => page
+            .entries
+            .retain(|entry| !matches!(entry, PageEntry::Object { key, .. } if !may_read(key))),
+        _ => {}
+    }
+    Some(answer)
+}
+
+/// The row that this put writes, if it is one that a gateway may write.
+pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
+    let (
+        SYSTEM_BUCKET,
+        PutValue::Object {
+            body: StoredBody::Inline(body),
+            ..
+        },
+    ) = (put.key.bucket, &put.value)
+    else {
+        return None;
+    };
+    let row = decode_entry_row(body).ok()?;
+    let is_permitted = match &row.entry {
+        // Nodes would serve the rows of the registry as the objects of such a bucket.
+        RegistryEntry::Bucket(bucket) => bucket.settings.id != SYSTEM_BUCKET,
+        RegistryEntry::Key(_) => true,
+        RegistryEntry::Setting(_) => !NODES_ROWS.iter().any(|rows| put.key.key.starts_with(rows)),
+    };
+    // Nodes file an entry under the name inside it.
+    (is_permitted && row.entry.row_key() == put.key.key).then_some(row)
+}

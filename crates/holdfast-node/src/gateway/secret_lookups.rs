@@ -1,0 +1,100 @@
+//! Limits a gateway's questions about secrets, and remembers day keys.
+//!
+//! Anybody who knows the id of a key can cause a question. A day key is asked for once, and only
+//! recent days are. Signatures that a node must check wait apart, so a flood of them delays no
+//! other client.
+
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use holdfast_core::bucket::AccessKey;
+use holdfast_core::request::ReadFault;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
+
+use super::link::ClusterLink;
+use super::unix_s;
+use crate::client::{SecretAnswer, SecretQuestion, is_recent_day};
+
+/// Day keys that are remembered. Beyond this number, an arbitrary one is forgotten.
+const DAY_KEYS_MAX: usize = 20_000;
+/// Questions of one kind that are asked at a time.
+const QUESTIONS_MAX: usize = 64;
+/// Time for a question, with the wait for its turn.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Empty while a node is asked. Further requests for the same key wait for that answer.
+type DayKeySlot = Arc<OnceCell<SecretAnswer>>;
+
+pub(super) struct SecretLookups {
+    /// By fingerprint and day, so a replaced secret finds no key of the old one.
+    day_keys: RwLock<HashMap<(String, u32), DayKeySlot>>,
+    day_key_turns: Semaphore,
+    signature_turns: Semaphore,
+}
+
+impl SecretLookups {
+    pub(super) fn new() -> Self {
+        Self {
+            day_keys: RwLock::default(),
+            day_key_turns: Semaphore::new(QUESTIONS_MAX),
+            signature_turns: Semaphore::new(QUESTIONS_MAX),
+        }
+    }
+
+    pub(super) async fn ask(
+        &self,
+        link: &ClusterLink,
+        key: &AccessKey,
+        question: SecretQuestion,
+    ) -> Result<SecretAnswer, ReadFault> {
+        let SecretQuestion::DayKey(day) = question else {
+            return in_time(in_turn(&self.signature_turns, link.ask_about_secret(key, question))).await;
+        };
+        let Some(slot) = self.slot((key.secret.clone(), day)) else {
+            return Ok(SecretAnswer::No);
+        };
+        if let Some(known) = slot.get() {
+            return Ok(*known);
+        }
+        let ask = || async {
+            match in_turn(&self.day_key_turns, link.ask_about_secret(key, question)).await {
+                Ok(day_key @ SecretAnswer::DayKey(_)) => Ok(day_key),
+                not_remembered => Err(not_remembered),
+            }
+        };
+        in_time(async { slot.get_or_try_init(ask).await.copied().or_else(|other| other) }).await
+    }
+
+    /// `None`: no node would give out this key.
+    fn slot(&self, name: (String, u32)) -> Option<DayKeySlot> {
+        if let Some(slot) = self.day_keys.read().unwrap_or_else(PoisonError::into_inner).get(&name) {
+            return Some(slot.clone());
+        }
+        if !is_recent_day(name.1, unix_s()) {
+            return None;
+        }
+        let mut day_keys = self.day_keys.write().unwrap_or_else(PoisonError::into_inner);
+        if day_keys.len() >= DAY_KEYS_MAX {
+            day_keys.extract_if(|_, _| true).next();
+        }
+        Some(day_keys.entry(name).or_default().clone())
+    }
+
+    pub(super) fn forget_past_days(&self) {
+        let (mut day_keys, now_s) = (self.day_keys.write().unwrap_or_else(PoisonError::into_inner), unix_s());
+        day_keys.retain(|(_, day), _| is_recent_day(*day, now_s));
+    }
+}
+
+async fn in_turn<T>(turns: &Semaphore, ask: impl Future<Output = T>) -> T {
+    let _turn = turns.acquire().await;
+    ask.await
+}
+
+/// In a box, because the future of every request would otherwise have room for a question.
+fn in_time<T>(ask: impl Future<Output = Result<T, ReadFault>>) -> impl Future<Output = Result<T, ReadFault>> {
+    let late = ReadFault::TimedOut { needed: 1, answered: 0 };
+    Box::pin(async { timeout(ANSWER_WITHIN, ask).await.unwrap_or(Err(late)) })
+}

@@ -1,0 +1,30 @@
+//! Which token admitted a gateway, and until when.
+//!
+//! The gateway states both in its greeting, and its certificate has a name that is made of them. So
+//! the ordinary check of a name proves the statement, and no code parses certificates.
+
+use holdfast_core::ids::ClusterId;
+
+/// The terms of a gateway's certificate. The default stands for a certificate of format level 1,
+/// which the first token admitted and which never expires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct GatewayTerms {
+    /// How often the gateway token had been replaced before this token was made.
+    pub generation: u64,
+    /// Unix seconds. 0: no end.
+    pub until_s: u64,
+}
+
+impl GatewayTerms {
+    /// The name that proves these terms. The default needs no proof.
+    #[must_use]
+    pub fn name(self, cluster: ClusterId) -> Option<String> {
+        let Self { generation, until_s } = self;
+        (self != Self::default()).then(|| format!("token-{generation}-until-{until_s}.{cluster}.holdfast"))
+    }
+
+    #[must_use]
+    pub const fn expires(self) -> bool {
+        self.until_s != 0
+    }
+}
