@@ -185,6 +185,11 @@ def check_stage(upgraded: int) -> None:
         commands_and_links_work(upgraded)
     with check(f"{stage}: a gateway that was upgraded first makes buckets and changes keys"):
         early_gateway_works(upgraded)
+    with check(f"{stage}: each node hears the datagrams of both others, which tell their clocks"):
+        for api in APIS[:NODES]:
+            members = api.json("GET", "/v1/cluster")["members"]
+            assert all(member["state"] == "up" for member in members), members
+            assert sum(member.get("clock_ahead_ms") is not None for member in members) == NODES - 1, members
     if upgraded < NODES:
         with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
             conditions_are_refused(upgraded)
@@ -232,5 +237,10 @@ with check("the first replacement of the gateway token ends old gateways, and ne
     Client(LATE_GATEWAY.s3, BUCKET).ask("PUT").expect("503")
     for gateway in (GATEWAY, EARLY_GATEWAY):
         Client(gateway.s3, BUCKET).put(b"new token")
+
+with check("the authority that the old release made can be replaced"):
+    APIS[0].json("POST", "/v1/secrets/certificates/replace")
+    for url in URLS:
+        Client(url, BUCKET).put(b"new certificates")
 
 harness.finish()

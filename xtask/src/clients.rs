@@ -33,6 +33,7 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ),
     ("health", &["message_life_ms=1000"]),
     ("lost_disk", &["message_life_ms=2000"]),
+    ("node_keys", &["message_life_ms=1000"]),
     // 32 MiB for bodies: half of them for those that come in.
     ("overload", &["connections_max=64", "body_memory=33554432"]),
 ];
@@ -52,7 +53,7 @@ const TLS_TOO: &[&str] = &[
 /// the same port as `grpc`.
 const TLS_SOAKED: &[&str] = &["aws-tls", "rest-tls"];
 /// The longest begin first, so that none of them runs alone at the end.
-const LONGEST: &[&str] = &["forget", "kill9", "openapi", "gateway"];
+const LONGEST: &[&str] = &["forget", "kill9", "node_keys", "openapi", "gateway"];
 /// Scripts that want more keys than a Python client could write in a reasonable time.
 const NEEDS_LOAD_GENERATOR: &[&str] = &["bounds"];
 const TLS_SUFFIX: &str = "-tls";

@@ -55,14 +55,15 @@ pub(crate) fn declared_digests(headers: &HeaderMap) -> Result<DeclaredDigests, P
 }
 
 /// Decodes the causal context that the client sent.
-pub(crate) fn context_of(object: ObjectRef<'_>, token: Option<&str>) -> Result<Option<Context>, Problem> {
+pub(crate) async fn context_of(object: ObjectRef<'_>, token: Option<&str>) -> Result<Option<Context>, Problem> {
     let foreign = || {
         Problem::bad_request(
             "the context belongs to another key or cluster",
             "send the context of a read or write of the same key, unchanged",
         )
     };
-    token.map(|token| object.context(token).ok_or_else(foreign)).transpose()
+    let Some(token) = token else { return Ok(None) };
+    object.context(token).await?.ok_or_else(foreign).map(Some)
 }
 
 /// Decodes the dot of the sibling that the client wants.

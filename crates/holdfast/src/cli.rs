@@ -5,6 +5,7 @@
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::client::authority::{self, AuthorityArgs};
 use crate::client::bucket::{BucketCommand, MbArgs, RbArgs};
 use crate::client::cluster::{ClusterCommand, LocateArgs};
 use crate::client::copy::CpArgs;
@@ -93,6 +94,7 @@ pub enum CliCommand {
     Repair(RepairArgs),
     Health(HealthArgs),
     Env(EnvArgs),
+    Authority(AuthorityArgs),
     Shell(Box<ReplArgs>),
     /// Print a completion script for a shell
     Completions {
@@ -131,6 +133,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Locate(args) => cluster::locate(args, json).await,
         CliCommand::Repair(args) => repair::run(args, json).await,
         CliCommand::Health(args) => health::run(args, json).await,
+        CliCommand::Authority(args) => authority::run(args, json),
         CliCommand::Env(args) => env::run(args, json).await,
         CliCommand::Server(_)
         | CliCommand::Gateway(_)

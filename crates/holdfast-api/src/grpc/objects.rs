@@ -82,7 +82,7 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
-        context: context_of(object, request.context.as_deref())?,
+        context: context_of(object, request.context.as_deref()).await?,
         w: copies(request.w)?,
         wait_all: request.wait_all,
         condition: object.condition(conditions),

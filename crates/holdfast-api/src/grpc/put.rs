@@ -41,7 +41,7 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
-        context: context_of(object, header.context.as_deref())?,
+        context: context_of(object, header.context.as_deref()).await?,
         w: copies(header.w)?,
         wait_all: header.wait_all,
         condition: object.condition(conditions),

@@ -32,7 +32,7 @@ use std::time::Duration;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::context::Context;
 use holdfast_core::ids::{BucketId, ObjectKey};
-use holdfast_node::client::ClusterClient;
+use holdfast_node::client::{ClusterClient, OpenedContext, confirmed_part};
 
 pub use caller::{Caller, RequestSource, WantedAction};
 pub use complete::CompletedObject;
@@ -120,11 +120,18 @@ impl ObjectRef<'_> {
     }
 
     /// Decodes a token. `None` if it is forged, damaged or for another object.
-    #[must_use]
-    pub fn context(self, token: &str) -> Option<Context> {
-        self.backend
+    pub async fn context(self, token: &str) -> BackendResult<Option<Context>> {
+        let claimed = match self
+            .backend
             .client
             .open_context(self.bucket.settings.id, self.key, token)
+        {
+            None => return Ok(None),
+            Some(OpenedContext::Proven(context)) => return Ok(Some(context)),
+            Some(OpenedContext::Claimed(context)) => context,
+        };
+        let got = self.record(None, holdfast_core::request::WantedBodies::None).await?;
+        Ok(Some(confirmed_part(&claimed, got.record.context())))
     }
 
     fn object_key(self) -> ObjectKey {

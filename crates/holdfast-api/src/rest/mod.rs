@@ -36,6 +36,7 @@ mod query;
 mod repair;
 mod secrets;
 mod share;
+mod shared_keys;
 mod stats;
 mod stream;
 mod transfers;

@@ -282,7 +282,7 @@ pub(super) async fn delete(
 ) -> ApiResult {
     let bucket = app.backend.bucket(&caller, &bucket, WantedAction::delete(&key)).await?;
     let object = app.backend.object(&bucket, &key);
-    let options = options.of(object, &caller, "delete", &headers)?;
+    let options = options.of(object, &caller, "delete", &headers).await?;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::client::secrets::{ADMIN_TOKEN, GATEWAY_TOKEN, ROOT_KEY, TOKEN_KEY};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY, TOKEN_KEY};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -16,7 +16,7 @@ use super::buckets::document;
 use super::json::{SortedJson, Success, time};
 use super::keys::{edit_key, new_secret};
 use super::problem_responses::{BadRequest, NoSuchKey, NotThisNode, ReadFaults, WriteFaults};
-use super::{App, By};
+use super::{App, By, shared_keys};
 use crate::authentication::{key_secret_name, revocation};
 use crate::link_keys::SHARE_LINKS;
 use crate::problem::{ApiResult, Problem};
@@ -31,6 +31,8 @@ const SECRETS: &[(&str, &str)] = &[
     (GATEWAY_TOKEN, "admits gateways"),
     (SHARE_LINKS, "signs share links"),
     (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
+    (CLUSTER_SECRET, "seals gossip and context tokens"),
+    (CERTIFICATES, "the authority, and the keys of nodes and gateways"),
 ];
 
 /// The secret in a path.
@@ -63,6 +65,8 @@ struct SecretSummary {
     /// When it was last replaced. Null: never
     #[schema(format = DateTime)]
     replaced: Option<String>,
+    /// The step of a replacement that is under way
+    progress: Option<String>,
 }
 
 /// The secrets of the cluster, and the access keys whose secret was replaced
@@ -92,18 +96,27 @@ pub(super) struct SecretReplaced {
 )]
 pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretList>> {
     caller.require_operator()?;
-    app.backend.require_node("secrets")?;
+    let node = app.backend.require_node("secrets")?.running();
+    let keyring = node.map(|node| node.keyring().borrow().clone());
     let replaced = BTreeMap::from_iter(app.backend.client.replacements().await?);
-    let of_cluster = SECRETS.iter().map(|&(name, about)| SecretSummary {
-        name: name.to_owned(),
-        about: about.to_owned(),
-        replaced: replaced.get(name).copied().map(time),
+    let of_cluster = SECRETS.iter().map(|&(name, about)| {
+        let (replaced_ms, progress) = match keyring.as_ref().zip(shared_keys::named(name)) {
+            Some((keyring, key)) => (keyring.replaced_ms(key), shared_keys::progress(keyring, key)),
+            None => (replaced.get(name).copied(), None),
+        };
+        SecretSummary {
+            name: name.to_owned(),
+            about: about.to_owned(),
+            replaced: replaced_ms.map(time),
+            progress: progress.map(str::to_owned),
+        }
     });
     let registry = app.backend.client.registry();
     let of_keys = registry.access_keys().filter_map(|key| {
         Some(SecretSummary {
             replaced: Some(time(*replaced.get(&key_secret_name(&key.id))?)),
             name: key.id.clone(),
+            progress: None,
             about: format!("the secret of the access key {}", key.name),
         })
     });
@@ -187,6 +200,11 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
         }
         SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
         TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,
+        _ if let Some(key) = shared_keys::named(name) => {
+            let node = app.backend.require_node("secrets")?.running();
+            let node = node.ok_or_else(|| Problem::not_implemented("shared keys on a node without a network"))?;
+            shared_keys::replace(node, key).await.map(|()| None)?
+        }
         id => {
             let key = edit_key(client, id, |key| key.secret.clone_from(&secret)).await?;
             access_key_id = Some(key.ok_or_else(|| no_such_secret(id))?.id);

@@ -133,7 +133,7 @@ impl ToSchema for Form {}
 
 impl WriteQuery {
     /// The options of a write, from this query and the request's headers.
-    pub(super) fn of(
+    pub(super) async fn of(
         &self,
         object: ObjectRef<'_>,
         caller: &Caller,
@@ -146,7 +146,7 @@ impl WriteQuery {
         let lines: Vec<_> = request.get_all(REQUEST_ID).iter().map(HeaderValue::as_bytes).collect();
         let id = (!lines.is_empty()).then(|| lines.join(&b','));
         Ok(WriteOptions {
-            context: context_of(object, headers::value(request, CONTEXT).as_deref())?,
+            context: context_of(object, headers::value(request, CONTEXT).as_deref()).await?,
             w: self.w,
             wait_all: self.wait.is_some(),
             // `inputs.rs` has refused the conditions that the route does not take.
@@ -185,7 +185,7 @@ pub(super) async fn put(
         return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
     let object = app.backend.object(&bucket, &key);
-    let options = options.of(object, &caller, "put", &head.headers)?;
+    let options = options.of(object, &caller, "put", &head.headers).await?;
     let mut kept = object_headers::from_request(&head.headers)?;
     object.add_acl(&caller, wanted, &mut kept).await?;
     let put = object.put(incoming(&head.headers, body)?, kept, options).await?;
@@ -284,7 +284,7 @@ async fn put_form(
         headers.insert(header::CONTENT_TYPE, kind);
     }
     let object = backend.object(&bucket, &key);
-    let options = query.of(object, caller, "put", &headers)?;
+    let options = query.of(object, caller, "put", &headers).await?;
     let mut kept = object_headers::from_request(&headers)?;
     object
         .add_acl(caller, WantedAction::put_with(&key, &headers), &mut kept)

@@ -34,6 +34,7 @@ pub use access_keys::is_valid_key_id;
 pub use bodies::ChunkedWriter;
 pub use body_reader::{BodyReader, LocalChunks};
 pub use buckets::{CreateBucket, CreateBucketOutcome};
+pub use context_tokens::{OpenedContext, confirmed_part};
 pub use holdfast_core::registry_change::DeleteBucketFault;
 pub(crate) use withheld_secrets::is_recent_day;
 pub use withheld_secrets::{SecretAnswer, SecretQuestion, is_secret_of, is_withheld, secret_fingerprint};
@@ -151,6 +152,7 @@ struct Inner {
     handler: Arc<dyn RequestHandler>,
     root: RootKey,
     context_key: [u8; 32],
+    second_context_key: std::sync::RwLock<Option<[u8; 32]>>,
     /// Memory for bodies in transit.
     bodies: body_memory::BodyMemory,
     lookups: lookups::RowLookups,
@@ -168,6 +170,7 @@ impl ClusterClient {
             handler,
             root: config.root,
             context_key: config.context_key,
+            second_context_key: std::sync::RwLock::default(),
             bodies: body_memory::BodyMemory::new(config.body_bytes_max),
             lookups: lookups::RowLookups::default(),
             anonymous_lookups: lookups::RowLookups::default(),

@@ -33,7 +33,7 @@ impl std::error::Error for WrongAuthority {}
 /// Which authorities a joining node accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum TrustedAuthority {
-    /// Only the one with this fingerprint.
+    /// Only the one with this fingerprint, and the successor that it signed.
     Pinned([u8; 32]),
     /// Any. Both sides prove afterwards which one they saw.
     Any,
@@ -69,7 +69,7 @@ impl ServerCertVerifier for TrustedAuthority {
             Self::Pinned(_) => WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider())
                 .build()
                 .map_err(|error| Error::General(error.to_string()))?
-                .verify_server_cert(end_entity, &[], server_name, ocsp_response, now),
+                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now),
             // The cluster's name is not known yet, so it cannot be checked.
             Self::Any => {
                 let node = ParsedCertificate::try_from(end_entity)?;

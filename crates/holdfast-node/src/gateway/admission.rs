@@ -78,6 +78,8 @@ pub struct GatewayIdentity {
     pub authority: Vec<u8>,
     /// The key that authenticates context tokens.
     pub context_key: [u8; 32],
+    /// The key of their second code, once the cluster secret was replaced.
+    pub second_context_key: Option<[u8; 32]>,
     /// The access key that founding made, with a fingerprint in place of its secret.
     pub root: RootKey,
     /// Some nodes and their addresses.
@@ -224,6 +226,7 @@ fn read_answer(bytes: &[u8], cluster: ClusterId, key: Vec<u8>) -> Result<Result<
                 until_s: fields.u64()?,
             },
         },
+        second_context_key: fields.array().ok(),
     };
     fields.end()?;
     Ok(Ok(admitted))
@@ -247,6 +250,7 @@ fn write_answer(admitted: &GatewayIdentity) -> Vec<u8> {
     if version == VERSION {
         out.extend_from_slice(&admitted.terms.generation.to_le_bytes());
         out.extend_from_slice(&admitted.terms.until_s.to_le_bytes());
+        out.extend(admitted.second_context_key.iter().flatten());
     }
     out
 }
@@ -264,6 +268,7 @@ fn write_refusal(version: u8, refusal: &Refusal) -> Vec<u8> {
 /// What a node knows at the moment of one admission.
 pub(crate) struct AdmittingNode {
     pub(crate) identity: NodeIdentity,
+    pub(crate) second_context_key: Option<[u8; 32]>,
     /// As of the founding. A gateway reads a replacement from the registry.
     pub(crate) root: RootKey,
     pub(crate) is_root_replaced: bool,
@@ -316,6 +321,7 @@ impl AdmittingNode {
             key: Vec::new(),
             authority: self.identity.authority.clone(),
             context_key: context_key(&self.identity.secret),
+            second_context_key: self.second_context_key,
             root: RootKey { id, secret },
             known_nodes: self.nodes_for(gateway),
         })
@@ -443,6 +449,7 @@ mod tests {
             secret: "secret".into(),
         };
         AdmittingNode {
+            second_context_key: None,
             identity,
             root,
             is_root_replaced: false,
@@ -529,6 +536,7 @@ mod tests {
             key: vec![4],
             authority: vec![5, 6],
             context_key: [7; 32],
+            second_context_key: None,
             root: RootKey {
                 id: "ROOT".into(),
                 secret: "secret".into(),

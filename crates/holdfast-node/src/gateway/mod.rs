@@ -75,6 +75,7 @@ impl RunningGateway {
                 commit_within_ms,
             },
         );
+        client.set_second_context_key(admitted.second_context_key);
         Ok(Self { inner, client })
     }
 
@@ -86,6 +87,7 @@ impl RunningGateway {
             .await
             .map_err(|_| "no node answers at its advertised address")?;
         *self.inner.link.write().unwrap_or_else(PoisonError::into_inner) = link;
+        self.client.set_second_context_key(admitted.second_context_key);
         self.inner.secrets.forget_past_days();
         Ok(())
     }

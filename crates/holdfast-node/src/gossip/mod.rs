@@ -7,9 +7,11 @@
 //! could abuse both.
 //!
 //! **Invariants:** [`GossipSocket::send`] never waits, neither for the socket nor for a name.
-//! Nothing is queued, except one datagram for each member whose name is being resolved.
+//! Only a few datagrams are kept for each member: while its name is being resolved, and until it has
+//! answered (`sessions.rs`).
 
 mod seal;
+mod sessions;
 mod udp_addresses;
 
 use std::collections::BTreeMap;
@@ -25,7 +27,7 @@ use holdfast_core::wire::datagram::SEALED_BYTES_MAX;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use seal::{DatagramOpener, DatagramSealer};
+use sessions::DatagramSessions;
 use udp_addresses::UdpAddresses;
 
 /// Members whose names wait to be resolved.
@@ -41,8 +43,8 @@ pub trait DatagramReceiver: Send + Sync + 'static {
 pub struct GossipConfig {
     /// This node.
     pub node: NodeId,
-    /// The key for gossip, which all members share.
-    pub key: [u8; 32],
+    /// The keys for gossip, which all members share. The first one seals, and all open.
+    pub keys: Vec<[u8; 32]>,
     /// The address to listen on: that of the node port.
     pub address: SocketAddr,
     /// All members with the `host:port` of their node ports. This node may be among them.
@@ -56,7 +58,7 @@ pub struct GossipCounters {
     pub sent: u64,
     /// Received from members.
     pub received: u64,
-    /// Received, but not from a member, damaged, or repeated.
+    /// Received, but not from a member, damaged, or not known to be fresh.
     pub junk: u64,
     /// Not sent: the address is unknown, or the network refused.
     pub unsent: u64,
@@ -73,7 +75,7 @@ struct Counters {
 struct Shared {
     socket: UdpSocket,
     is_ipv6: bool,
-    sealer: DatagramSealer,
+    sessions: Mutex<DatagramSessions>,
     addresses: Mutex<UdpAddresses>,
     lookups: mpsc::Sender<NodeId>,
     counters: Counters,
@@ -100,16 +102,21 @@ impl GossipSocket {
         let listening = tokio::net::UdpSocket::from_std(socket.try_clone()?)?;
         let (lookups, wanted) = mpsc::channel(LOOKUPS_MAX);
         let others = config.members.into_iter().filter(|(node, _)| *node != config.node);
+        let challenge = u64::from_be_bytes(crate::random::random_bytes());
         let shared = Arc::new(Shared {
             is_ipv6: socket.local_addr()?.is_ipv6(),
             socket,
-            sealer: DatagramSealer::new(&config.key, config.node, process_stamp()),
+            sessions: Mutex::new(DatagramSessions::new(
+                config.keys,
+                config.node,
+                process_stamp(),
+                challenge,
+            )),
             addresses: Mutex::new(UdpAddresses::new(others)),
             lookups,
             counters: Counters::default(),
         });
-        let opener = DatagramOpener::new(config.key, config.node);
-        let listener = tokio::spawn(listen(shared.clone(), listening, opener, receiver));
+        let listener = tokio::spawn(listen(shared.clone(), listening, receiver));
         let resolver = tokio::spawn(resolve(shared.clone(), wanted));
         Ok(Self {
             shared,
@@ -128,6 +135,18 @@ impl GossipSocket {
             Some(address) => shared.send_to(to, address, &bytes),
             None => count(&shared.counters.unsent),
         }
+    }
+
+    /// Replaces [`GossipConfig::keys`].
+    pub fn set_keys(&self, keys: Vec<[u8; 32]>) {
+        self.shared.sessions().keys = keys;
+    }
+
+    /// Learns from a member's greeting which version of datagrams it speaks.
+    pub fn note_hello(&self, hello: &crate::peer::Hello) {
+        let legacy = hello.is_of_level_1().then_some(hello.process);
+        let again = self.shared.sessions().set_legacy(hello.node, legacy, Instant::now());
+        again.into_iter().for_each(|bytes| self.send(hello.node, bytes));
     }
 
     /// Sets the `host:port` of members. Members that are not listed keep theirs.
@@ -162,8 +181,17 @@ impl Shared {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn send_to(&self, to: NodeId, address: SocketAddr, bytes: &[u8]) {
-        let sent = match (self.sealer.seal(to, bytes), self.reachable(address)) {
+    fn sessions(&self) -> std::sync::MutexGuard<'_, DatagramSessions> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn send_to(&self, to: NodeId, address: SocketAddr, bytes: &Bytes) {
+        let sealed = self.sessions().seal(to, bytes, Instant::now());
+        self.transmit(sealed, address);
+    }
+
+    fn transmit(&self, sealed: Option<Vec<u8>>, address: SocketAddr) {
+        let sent = match (sealed, self.reachable(address)) {
             (Some(sealed), Some(address)) => self.socket.send_to(&sealed, address).is_ok(),
             _ => false,
         };
@@ -188,12 +216,7 @@ fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-async fn listen(
-    shared: Arc<Shared>,
-    socket: tokio::net::UdpSocket,
-    mut opener: DatagramOpener,
-    receiver: Arc<dyn DatagramReceiver>,
-) {
+async fn listen(shared: Arc<Shared>, socket: tokio::net::UdpSocket, receiver: Arc<dyn DatagramReceiver>) {
     // One byte more than the longest datagram. The kernel truncates longer ones, which are then
     // junk.
     let mut buffer = [0; SEALED_BYTES_MAX + 1];
@@ -205,7 +228,7 @@ async fn listen(
             continue;
         };
         let opened = (length <= SEALED_BYTES_MAX)
-            .then(|| opener.open(&mut buffer[..length]))
+            .then(|| shared.sessions().open(&buffer[..length], Instant::now()))
             .flatten();
         let known = opened.filter(|opened| shared.addresses().knows(opened.from));
         let Some(opened) = known else {
@@ -216,8 +239,17 @@ async fn listen(
             let source = SocketAddr::new(source.ip().to_canonical(), source.port());
             shared.addresses().note_source(opened.from, source, Instant::now());
         }
-        count(&shared.counters.received);
-        receiver.datagram(opened.from, opened.bytes);
+        for reply in opened.replies {
+            shared.transmit(Some(reply), source);
+        }
+        match opened.bytes {
+            None => count(&shared.counters.junk),
+            Some(bytes) if bytes.is_empty() => {}
+            Some(bytes) => {
+                count(&shared.counters.received);
+                receiver.datagram(opened.from, bytes);
+            }
+        }
     }
 }
 
@@ -239,8 +271,7 @@ async fn resolve(shared: Arc<Shared>, mut wanted: mpsc::Receiver<NodeId>) {
 }
 
 /// Distinguishes this process from all others that ran on this node, because no two may seal with
-/// the same key. Later processes have later stamps, unless the clock was set back. Then other
-/// members only do not learn their addresses from datagrams.
+/// the same key. Only version 1 of the datagrams relies on the order of the stamps.
 fn process_stamp() -> u64 {
     let unix_ms = SystemTime::now()
         .duration_since(UNIX_EPOCH)

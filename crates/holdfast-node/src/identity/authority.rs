@@ -1,27 +1,31 @@
-//! The cluster's certificate authority, which is made once at the founding (rule L7), and the
+//! The cluster's certificate authority, which is made at the founding (rule L7), and the
 //! certificates that it signs.
 //!
 //! A node's certificate names its id and its cluster as DNS names. So the ordinary check of a
-//! server's name also proves which node it is, and no code here parses certificates. Certificates
-//! do not expire: the layout expels a node, not a date, and no cluster stops because somebody
-//! forgot a renewal.
+//! server's name also proves which node it is, and no code here parses certificates.
 //!
 //! Every founding member has the authority's key, beside its node key and with the same protection
 //! (mode 0600). Any node may have to admit a replacement after the founder is lost for good
 //! (promise P6). And an attacker who controls a member has the cluster's secret and the member's
 //! certificate anyway. But such an attacker can also sign further certificates, so only a new
 //! authority is sure to shut the attacker out. Encrypting the key would only move the problem to the
-//! passphrase. Nodes that join later need not get the key.
+//! passphrase.
 //!
-//! **Weak:** certificates cannot be revoked yet.
+//! **Weak:** no single certificate can be revoked. The whole authority is replaced (rule L9).
+
+use std::time::Duration;
 
 use super::gateway_terms::GatewayTerms;
 use aws_lc_rs::digest::{SHA256, digest};
 use holdfast_core::ids::{ClusterId, NodeId};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm, date_time_ymd,
 };
+
+pub(crate) const DAY_S: u64 = 24 * 3600;
+/// How long the certificates of a running node are valid.
+pub(crate) const CERTIFICATE_LIFE_S: u64 = 90 * DAY_S;
 
 /// A key or certificate could not be made or read. Nothing was changed.
 #[derive(Debug)]
@@ -149,9 +153,45 @@ impl Authority {
 
     /// Signs a certificate that binds a public key to a node id. In DER.
     pub fn admit(&self, node: NodeId, public_key: &[u8]) -> Result<Vec<u8>, AuthorityError> {
+        self.admit_until(node, public_key, None)
+    }
+
+    /// Signs a successor, so that a client that trusts this authority trusts that one, too.
+    pub(crate) fn cross_sign(&self, successor: &Self) -> Result<Vec<u8>, AuthorityError> {
+        let mut params = authority_params(self.cluster);
+        params.use_authority_key_identifier_extension = true;
+        // The default is that of the successor's own certificate, whose issuer has the same name.
+        params.serial_number = Some(fingerprint(&successor.certificate)[..16].to_vec().into());
+        let issuer = Issuer::new(authority_params(self.cluster), &self.key);
+        Ok(params.signed_by(&successor.key, &issuer)?.der().to_vec())
+    }
+
+    /// Signs a certificate for the public ports, which is also valid for clocks that are behind.
+    pub(crate) fn certify_hosts(
+        &self,
+        hosts: Vec<String>,
+        public_key: &[u8],
+        now_s: u64,
+    ) -> Result<Vec<u8>, AuthorityError> {
+        let valid_s = now_s.saturating_sub(CERTIFICATE_LIFE_S)..now_s + CERTIFICATE_LIFE_S;
+        self.sign(
+            public_key,
+            hosts,
+            vec![ExtendedKeyUsagePurpose::ServerAuth],
+            Some(valid_s),
+        )
+    }
+
+    /// Like [`Self::admit`], with an end in Unix seconds.
+    pub(crate) fn admit_until(
+        &self,
+        node: NodeId,
+        public_key: &[u8],
+        until_s: Option<u64>,
+    ) -> Result<Vec<u8>, AuthorityError> {
         let names = vec![node_name(node, self.cluster), cluster_name(self.cluster)];
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(public_key, names, usages, None)
+        self.sign(public_key, names, usages, until_s.map(|until_s| 0..until_s))
     }
 
     /// Signs a certificate for a gateway. It is good for clients only, because nobody dials a
@@ -164,8 +204,8 @@ impl Authority {
     ) -> Result<Vec<u8>, AuthorityError> {
         let mut names = vec![gateway_name(gateway, self.cluster)];
         names.extend(terms.name(self.cluster));
-        let until_s = terms.expires().then_some(terms.until_s);
-        self.sign(public_key, names, vec![ExtendedKeyUsagePurpose::ClientAuth], until_s)
+        let valid_s = terms.expires().then_some(0..terms.until_s);
+        self.sign(public_key, names, vec![ExtendedKeyUsagePurpose::ClientAuth], valid_s)
     }
 
     fn sign(
@@ -173,7 +213,7 @@ impl Authority {
         public_key: &[u8],
         names: Vec<String>,
         usages: Vec<ExtendedKeyUsagePurpose>,
-        until_s: Option<u64>,
+        valid_s: Option<std::ops::Range<u64>>,
     ) -> Result<Vec<u8>, AuthorityError> {
         if public_key.len() != PUBLIC_KEY_BYTES || public_key[0] != 4 {
             return Err(AuthorityError(
@@ -185,10 +225,12 @@ impl Authority {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, own_name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        if let Some(until_s) = until_s {
-            params.not_after = rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(until_s);
-        }
         params.extended_key_usages = usages;
+        if let Some(valid_s) = valid_s {
+            // A clock may show a year that no certificate can name.
+            let date = |unix_s: u64| date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_s.min(1 << 37));
+            (params.not_before, params.not_after) = (date(valid_s.start), date(valid_s.end));
+        }
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::new(authority_params(self.cluster), &self.key);
         Ok(params.signed_by(&NodeKey(public_key), &issuer)?.der().to_vec())
@@ -203,7 +245,8 @@ fn authority_params(cluster: ClusterId) -> CertificateParams {
     params
         .distinguished_name
         .push(DnType::CommonName, format!("Holdfast cluster {cluster}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    // The one authority below this one is its successor.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }

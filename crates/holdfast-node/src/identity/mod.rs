@@ -5,7 +5,7 @@
 //! S1).
 //!
 //! **Invariant:** the directory appears as a whole when the node has been founded or admitted, or
-//! not at all. Later only `moved` and `stored` are added.
+//! not at all. Files that are added later are each replaced atomically.
 //!
 //! | file | contents |
 //! |---|---|
@@ -14,6 +14,8 @@
 //! | `authority.pem` | certificate of the cluster's authority |
 //! | `authority.key` | the key that signs certificates; see [`authority`] for which nodes have it |
 //! | `secret` | 32 bytes in hexadecimal, the same on all members: other keys derive from it |
+//! | `keys` | the secret and the authority once either was replaced; see [`keyring`] |
+//! | `tls.pem`, `ca.pem` | with `--tls-auto`: key and certificate of the public ports, and what clients trust |
 //! | `layout` | the cluster as founded, opaque here; see `runtime/cluster_spec.rs` |
 //! | `founding` | on the founder only: the answers for members that did not get theirs |
 //! | `registered-with` | the founder, for people only |
@@ -23,6 +25,8 @@
 pub mod authority;
 pub(crate) mod files;
 pub mod gateway_terms;
+pub mod keyring;
+pub mod rotation;
 
 use crate::peer::TlsCredentials;
 use files::{PUBLIC, SECRET};
@@ -52,7 +56,8 @@ impl ClusterSecret {
     }
 }
 
-/// Everything that makes this node a member of its cluster. Certificates and keys are in DER.
+/// Everything that makes this node a member of its cluster. Certificates and keys are in DER, and
+/// are those of the founding: [`keyring::Keyring`] has the current ones.
 #[derive(Clone)]
 pub struct NodeIdentity {
     /// The cluster.

@@ -8,8 +8,8 @@
 use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
-use super::tls::{ALPN_GATEWAY, ALPN_JOIN, names_gateway, names_node};
-use super::{Peer, Shared, gateway_sessions};
+use super::tls::{ALPN_GATEWAY, ALPN_JOIN, ALPN_KEYS, names_gateway, names_node};
+use super::{Peer, Shared, gateway_sessions, key_offers};
 use holdfast_core::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 use std::collections::{BTreeMap, VecDeque};
@@ -43,6 +43,7 @@ pub struct AcceptedSessions {
 #[derive(Debug)]
 struct Session {
     id: u128,
+    certificate: CertificateDer<'static>,
     connections: Vec<AbortHandle>,
 }
 
@@ -67,15 +68,28 @@ impl AcceptedSessions {
         }
     }
 
+    /// Ends the sessions whose certificates fail a test.
+    pub fn retain(&self, stays: impl Fn(&CertificateDer<'_>) -> bool) {
+        let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = sessions.extract_if(.., |_, session| !stays(&session.certificate));
+        ended.for_each(|(_, session)| session.end());
+    }
+
     /// Runs `receive` as part of a session. A connection for small messages starts a new session
     /// and ends the one before, whose connections have nothing useful left. A connection for large
     /// messages must belong to the current session.
-    fn admit(&self, hello: &Hello, receive: impl Future<Output = ()> + Send + 'static) -> Result<(), Refused> {
+    fn admit(
+        &self,
+        hello: &Hello,
+        certificate: CertificateDer<'static>,
+        receive: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Refused> {
         let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         if hello.lane == Lane::Small {
             let task = tokio::spawn(receive).abort_handle();
             let session = Session {
                 id: hello.session,
+                certificate,
                 connections: vec![task],
             };
             if let Some(before) = sessions.insert(hello.node, session) {
@@ -188,7 +202,7 @@ impl Refused {
 
 async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAddr) -> Result<(), Refused> {
     configure_socket(&stream).map_err(|error| Refused("socket", error.to_string()))?;
-    let secured = handshake::accept(stream, shared.accepting_tls.clone()).await;
+    let secured = handshake::accept(stream, shared.keys.tls().accepting.clone()).await;
     let TlsConnection {
         mut reader,
         mut writer,
@@ -225,6 +239,11 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
         ));
     };
     let greeting = |error: WireError| Refused("greeting", error.to_string());
+    if alpn.as_deref() == Some(ALPN_KEYS) {
+        return key_offers::serve(shared.clone(), certificate, reader, writer)
+            .await
+            .map_err(greeting);
+    }
     // The accepting side greets first; see `handshake`.
     writer
         .put(FrameKind::Hello, &shared.hello(0, Lane::Small).encode(), &[])
@@ -232,6 +251,12 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
         .map_err(greeting)?;
     writer.flush().await.map_err(greeting)?;
     let hello = reader.hello().await.map_err(greeting)?;
+    if !shared.keys.tls().trusts(&certificate) {
+        return Err(Refused(
+            "certificate",
+            "its authority was replaced during the handshake".into(),
+        ));
+    }
     if matches!(hello.lane, Lane::GatewaySmall | Lane::GatewayBulk) {
         return authenticate_gateway(shared, &certificate, hello, reader, writer).await;
     }
@@ -253,7 +278,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
         writer.refuse(&refusal_reason).await;
         return Err(Refused("greeting", refusal_reason));
     };
-    welcome(shared, peer, hello, reader, writer)
+    welcome(shared, peer, certificate, hello, reader, writer)
 }
 
 async fn authenticate_gateway(
@@ -287,6 +312,7 @@ async fn authenticate_gateway(
 fn welcome(
     shared: &Arc<Shared>,
     peer: Arc<Peer>,
+    certificate: CertificateDer<'static>,
     hello: Hello,
     reader: FrameReader,
     writer: FrameWriter,
@@ -302,7 +328,7 @@ fn welcome(
             sharing.accepted.ended(&hello);
         }
     };
-    shared.accepted.admit(&hello, receiving)?;
+    shared.accepted.admit(&hello, certificate, receiving)?;
     if hello.lane == Lane::Small
         && let Some(peer) = shared.peer(hello.node)
         && !peer.outbox.is_up()

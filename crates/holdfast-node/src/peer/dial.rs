@@ -4,20 +4,26 @@
 //! opened when they are first needed, kept, and closed with the session. When the peer's process
 //! dies, the kernel closes its sockets and the session ends at once. When the peer is frozen or the
 //! network drops everything, it ends within [`PING_EVERY`] + [`PONG_WITHIN`].
+//!
+//! When the authority changes, a session drains its connections and goes on with new ones. Messages
+//! wait in their queues meanwhile, so the core notices nothing.
 
 use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
-use super::handshake::{self, TlsConnection};
+use super::handshake::{self, HandshakeError, TlsConnection};
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
-use super::tls::{any_member_name, server_name};
+use super::tls::{MemberTls, any_member_name, server_name};
 use super::{Peer, Shared, random_u128};
+use crate::identity::keyring::COPY_KEYS;
 use holdfast_core::ids::NodeId;
+use rustls::{CertificateError, ClientConfig};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
@@ -107,8 +113,8 @@ impl Drop for UpGuard<'_> {
 
 /// Runs one session. Returns why it ended.
 async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>) -> WireError {
-    let session = random_u128();
-    let (reader, writer, theirs) = match dial(shared, peer, session, Lane::Small).await {
+    let (mut session, mut outdated) = (random_u128(), shared.reconnect().subscribe());
+    let (mut reader, mut writer, theirs) = match dial(shared, peer, session, Lane::Small).await {
         Ok(connected) => connected,
         Err(error) => return error,
     };
@@ -117,19 +123,85 @@ async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>) -> WireError {
     let _up = UpGuard { shared, peer };
     peer.outbox.open();
     shared.receiver.up(&theirs);
-    // The set aborts its tasks when it is dropped, so the session's other connections end with it.
-    let mut tasks: JoinSet<WireError> = JoinSet::new();
-    for _ in 0..shared.config.limits.bulk_connections.max(1) {
-        tasks.spawn(send_bulk(shared.clone(), peer.clone(), session));
+    loop {
+        if let Err(error) = carry(shared, peer, session, (reader, writer), &outdated).await {
+            return error;
+        }
+        let _until_connected = std::mem::replace(&mut outdated, shared.reconnect().subscribe());
+        session = random_u128();
+        (reader, writer) = match dial(shared, peer, session, Lane::Small).await {
+            Ok((reader, writer, again)) if again.process == theirs.process => (reader, writer),
+            Ok(_) => return WireError::Closed,
+            Err(error) => return error,
+        };
     }
-    tasks.spawn(detect_loss(reader, peer.clone()));
-    tokio::select! {
-        error = send_small(writer, &peer.outbox) => error,
-        ended = tasks.join_next() => match ended {
+}
+
+/// Sends until the connections are outdated, and the peer has read all that was sent on them.
+async fn carry(
+    shared: &Arc<Shared>,
+    peer: &Arc<Peer>,
+    session: u128,
+    (reader, writer): (FrameReader, FrameWriter),
+    outdated: &watch::Receiver<()>,
+) -> Result<(), WireError> {
+    // A set aborts its tasks when it is dropped, so the session's other connections end with it.
+    let (mut bulk, mut loss) = (JoinSet::new(), JoinSet::new());
+    for _ in 0..shared.config.limits.bulk_connections.max(1) {
+        bulk.spawn(send_bulk(shared.clone(), peer.clone(), session, outdated.clone()));
+    }
+    loss.spawn(detect_loss(reader, peer.clone()));
+    let lost = async {
+        match loss.join_next().await {
             Some(Ok(error)) => error,
-            Some(Err(panic)) => WireError::Io(io::Error::other(panic.to_string())),
-            None => WireError::Closed,
-        },
+            _ => WireError::Io(io::Error::other("the task that watches the connection has failed")),
+        }
+    };
+    tokio::pin!(lost);
+    // The peer ends the connections for large messages with this one, so they drain first.
+    let bulk_drained = async { while bulk.join_next().await.is_some() {} };
+    tokio::select! {
+        sent = send_small_until(writer, &peer.outbox, bulk_drained) => sent?,
+        error = &mut lost => return Err(error),
+    }
+    // The writer is closed. The peer closes its side when it has read everything.
+    match lost.await {
+        WireError::Closed => Ok(()),
+        error => Err(error),
+    }
+}
+
+/// Opens a TLS connection to the peer.
+pub(super) async fn secure(
+    shared: &Shared,
+    peer: &Peer,
+    purpose: fn(&MemberTls) -> Arc<ClientConfig>,
+) -> Result<(FrameReader, FrameWriter), WireError> {
+    let address = peer.address.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let found_at = peer.found_at.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let stream = TcpStream::connect(found_at.map_or(address, |at| at.to_string())).await?;
+    super::accept::configure_socket(&stream)?;
+    let name = server_name(peer.id, shared.config.credentials.cluster)
+        .ok_or_else(|| io::Error::other("the id of the node makes no valid server name"))?;
+    let tls = shared.keys.tls();
+    let outdated = || {
+        WireError::Refused(format!(
+            "the cluster's certificates were replaced, and one of the two nodes has old ones. \
+             If this node comes from a backup, {COPY_KEYS}"
+        ))
+    };
+    match handshake::dial(stream, purpose(&tls), name).await {
+        Ok(TlsConnection { sent_along, .. })
+            if sent_along
+                .first()
+                .is_some_and(|theirs| !tls.authorities.contains(&theirs.to_vec())) =>
+        {
+            Err(outdated())
+        }
+        Ok(TlsConnection { reader, writer, .. }) => Ok((reader, writer)),
+        // All authorities of a cluster have the same name, so only the signature fails.
+        Err(HandshakeError::Tls(rustls::Error::InvalidCertificate(CertificateError::BadSignature))) => Err(outdated()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -141,15 +213,7 @@ async fn dial(
     lane: Lane,
 ) -> Result<(FrameReader, FrameWriter, Hello), WireError> {
     let dialled = async {
-        let address = peer.address.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let found_at = peer.found_at.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let stream = TcpStream::connect(found_at.map_or(address, |at| at.to_string())).await?;
-        super::accept::configure_socket(&stream)?;
-        let name = server_name(peer.id, shared.config.credentials.cluster)
-            .ok_or_else(|| io::Error::other("the id of the node makes no valid server name"))?;
-        let TlsConnection {
-            mut reader, mut writer, ..
-        } = handshake::dial(stream, shared.dialling_tls.clone(), name).await?;
+        let (mut reader, mut writer) = secure(shared, peer, MemberTls::dialling).await?;
         let theirs = reader.hello().await?;
         let refusal_reason = shared.refusal_reason(&theirs).or_else(|| {
             let other = theirs.node != peer.id;
@@ -178,7 +242,7 @@ pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<Nod
         let name = any_member_name(shared.config.credentials.cluster)
             .ok_or_else(|| io::Error::other("the id of the cluster makes no valid server name"))?;
         let stream = TcpStream::connect(address).await?;
-        let mut connection = handshake::dial(stream, shared.dialling_tls.clone(), name).await?;
+        let mut connection = handshake::dial(stream, shared.keys.tls().dialling(), name).await?;
         let theirs = connection.reader.hello().await?;
         connection
             .writer
@@ -196,16 +260,30 @@ fn timed_out(what: &str) -> WireError {
 }
 
 /// Writes small messages, as many as are waiting in one write.
-pub(super) async fn send_small(mut writer: FrameWriter, outbox: &PeerOutbox) -> WireError {
+pub(super) async fn send_small(writer: FrameWriter, outbox: &PeerOutbox) -> WireError {
+    let sent = send_small_until(writer, outbox, std::future::pending()).await;
+    sent.err().unwrap_or(WireError::Closed)
+}
+
+/// Like [`send_small`], but closes the writer between two writes once `stop` is ready.
+async fn send_small_until(
+    mut writer: FrameWriter,
+    outbox: &PeerOutbox,
+    stop: impl Future<Output = ()>,
+) -> Result<(), WireError> {
     let mut batch: Vec<OutgoingMessage> = Vec::new();
+    tokio::pin!(stop);
     loop {
-        let due = outbox.take_small(BATCH_BYTES_MAX, &mut batch).await;
+        let due = tokio::select! {
+            due = outbox.take_small(BATCH_BYTES_MAX, &mut batch) => due,
+            () = &mut stop => return Ok(()),
+        };
         let messages = batch.len();
         match in_time(write_batch(&mut writer, due, &mut batch)).await {
             Ok(bytes) => count_sent(outbox, messages, bytes),
             Err(error) => {
                 outbox.dropped(messages);
-                return error;
+                return Err(error);
             }
         }
     }
@@ -258,21 +336,19 @@ pub(super) async fn write_in_time(
 }
 
 /// Sends large messages one after the other on a connection of its own, which is opened when it is
-/// first needed. Never returns: a failed transfer loses its message, but not the session.
-async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128) -> WireError {
+/// first needed. A failed transfer loses its message, but not the session.
+async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128, mut outdated: watch::Receiver<()>) {
     let mut connection: Option<(FrameReader, FrameWriter, Hello)> = None;
     let mut backoff = Backoff::default();
     loop {
-        let message = if connection.is_some() {
-            match timeout(BULK_IDLE, peer.outbox.take_bulk()).await {
-                Ok(message) => message,
-                Err(_) => {
-                    connection = None;
-                    continue;
-                }
+        let message = tokio::select! {
+            biased;
+            _ = outdated.changed() => break,
+            message = peer.outbox.take_bulk() => message,
+            () = sleep(BULK_IDLE), if connection.is_some() => {
+                connection = None;
+                continue;
             }
-        } else {
-            peer.outbox.take_bulk().await
         };
         let bytes = message.head.len() + message.payload.len();
         match transfer(&shared, &peer, session, &mut connection, message).await {
@@ -287,6 +363,10 @@ async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128) -> WireE
                 sleep(backoff.next()).await;
             }
         }
+    }
+    if let Some((mut reader, writer, _)) = connection {
+        drop(writer);
+        let _ = timeout(WRITE_WITHIN, reader.next()).await;
     }
 }
 

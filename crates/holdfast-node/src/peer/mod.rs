@@ -27,6 +27,7 @@ pub mod frame;
 mod frame_io;
 mod gateway_sessions;
 mod handshake;
+mod key_offers;
 mod log_limiter;
 mod node_connections;
 mod outbox;
@@ -41,12 +42,14 @@ pub(crate) use gateway_sessions::GATEWAY_CHECK_EVERY;
 #[cfg(test)]
 pub use handshake::accept as accept_tls;
 pub use handshake::{HandshakeError, TlsConnection, dial as dial_tls};
+pub(crate) use key_offers::KeyHolder;
 pub(crate) use log_limiter::LogLimiter;
 pub use node_connections::{NodeConnections, NodeReceiver};
 pub use outbox::SendOutcome;
 pub use tls::{
     ALPN_GATEWAY, ALPN_JOIN, CredentialsError, TlsCredentials, anonymous_client_config, any_member_name, provider,
 };
+pub(crate) use tls::{MemberTls, unusable};
 
 use crate::random::random_u128;
 
@@ -55,13 +58,12 @@ use frame::Lane;
 use futures_util::future::BoxFuture;
 use holdfast_core::ids::{ActorId, NodeId};
 use outbox::{OutgoingMessage, PeerOutbox};
-use rustls::{ClientConfig, ServerConfig};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tokio::net::TcpListener;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 /// Receives messages and connection changes of peers. Called on tokio tasks, so an implementation
@@ -190,8 +192,10 @@ struct Shared {
     config: PeerConfig,
     process: u128,
     receiver: Arc<dyn PeerReceiver>,
-    accepting_tls: Arc<ServerConfig>,
-    dialling_tls: Arc<ClientConfig>,
+    keys: Box<dyn KeyHolder>,
+    /// Tells the sessions that were dialled so far to move to new connections. Each holds a receiver
+    /// until it has.
+    reconnect: Mutex<watch::Sender<()>>,
     peers: RwLock<BTreeMap<NodeId, (Arc<Peer>, AbortHandle)>>,
     accepted: accept::AcceptedSessions,
     gateways: gateway_sessions::GatewaySessions,
@@ -210,6 +214,10 @@ impl Shared {
             session,
             lane,
         }
+    }
+
+    fn reconnect(&self) -> std::sync::MutexGuard<'_, watch::Sender<()>> {
+        self.reconnect.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
@@ -293,19 +301,28 @@ impl PeerConnections {
     /// Starts to accept on `listener` and to dial the members. Must be called within a tokio
     /// runtime.
     pub fn start(
-        mut config: PeerConfig,
+        config: PeerConfig,
         listener: Arc<TcpListener>,
         receiver: Arc<dyn PeerReceiver>,
     ) -> Result<Self, CredentialsError> {
-        let accepting_tls = config.credentials.server()?;
-        let dialling_tls = config.credentials.client()?;
+        let keys = Arc::new(config.credentials.tls()?);
+        Ok(Self::start_with(config, listener, receiver, Box::new(keys)))
+    }
+
+    /// Like [`Self::start`], with keys that take the place of those in the credentials.
+    pub(crate) fn start_with(
+        mut config: PeerConfig,
+        listener: Arc<TcpListener>,
+        receiver: Arc<dyn PeerReceiver>,
+        keys: Box<dyn KeyHolder>,
+    ) -> Self {
         let members = std::mem::take(&mut config.members);
         let shared = Arc::new(Shared {
             config,
             process: random_u128(),
             receiver,
-            accepting_tls,
-            dialling_tls,
+            keys,
+            reconnect: Mutex::default(),
             peers: RwLock::default(),
             accepted: accept::AcceptedSessions::default(),
             gateways: gateway_sessions::GatewaySessions::default(),
@@ -315,7 +332,7 @@ impl PeerConnections {
         // unknown.
         shared.set_members(members);
         let accepting = tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle();
-        Ok(Self { shared, accepting })
+        Self { shared, accepting }
     }
 
     /// Queues a message for a member, or drops it. Never waits, and may be called from any thread.

@@ -15,7 +15,8 @@ use holdfast_core::ids::{ClusterId, NodeId};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub const ALPN_PEER: &[u8] = b"holdfast-peer/1";
 pub const ALPN_JOIN: &[u8] = b"holdfast-join/2";
 /// ALPN of a gateway without certificate that wants one.
 pub const ALPN_GATEWAY: &[u8] = b"holdfast-gateway/1";
+/// ALPN of a member that offers new keys.
+pub const ALPN_KEYS: &[u8] = b"holdfast-keys/1";
 
 /// The certificates and the key of a node or gateway, all in DER.
 #[derive(Clone)]
@@ -72,14 +75,6 @@ impl CredentialsError {
 impl std::error::Error for CredentialsError {}
 
 impl TlsCredentials {
-    fn chain(&self) -> Vec<CertificateDer<'static>> {
-        // The authority is sent as well, because a registering node knows only its fingerprint.
-        vec![
-            CertificateDer::from(self.certificate.clone()),
-            CertificateDer::from(self.authority.clone()),
-        ]
-    }
-
     fn private_key(&self) -> PrivateKeyDer<'static> {
         PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(self.key.clone()))
     }
@@ -94,47 +89,96 @@ impl TlsCredentials {
         )
     }
 
-    fn roots(&self) -> Result<Arc<RootCertStore>, CredentialsError> {
-        let mut roots = RootCertStore::empty();
-        roots
-            .add(CertificateDer::from(self.authority.clone()))
-            .map_err(unusable)?;
-        Ok(Arc::new(roots))
+    /// The settings for these credentials alone.
+    pub(super) fn tls(&self) -> Result<MemberTls, CredentialsError> {
+        MemberTls::new(self, vec![self.authority.clone()], &[])
     }
 
     /// Accepts members with a certificate, and clients without one, who may only register or ask
     /// for admission.
     pub fn server(&self) -> Result<Arc<ServerConfig>, CredentialsError> {
-        let provider = provider();
-        let members = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider.clone())
-            .allow_unauthenticated()
-            .build()
-            .map_err(unusable)?;
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(unusable)?
-            .with_client_cert_verifier(members)
-            .with_single_cert(self.chain(), self.private_key())
-            .map_err(unusable)?;
-        config.alpn_protocols = vec![ALPN_PEER.to_vec(), ALPN_JOIN.to_vec(), ALPN_GATEWAY.to_vec()];
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        config.enable_secret_extraction = true;
-        Ok(Arc::new(config))
+        Ok(self.tls()?.accepting)
     }
 
     /// Dials members.
     pub fn client(&self) -> Result<Arc<ClientConfig>, CredentialsError> {
-        let mut config = ClientConfig::builder_with_provider(provider())
+        Ok(self.tls()?.dialling)
+    }
+}
+
+/// The settings for both sides of a handshake.
+pub(crate) struct MemberTls {
+    pub(super) accepting: Arc<ServerConfig>,
+    pub(super) authorities: Vec<Vec<u8>>,
+    dialling: Arc<ClientConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
+}
+
+impl MemberTls {
+    /// Trusts `authorities`, and shows `link` after its own certificates when it accepts.
+    pub(crate) fn new(
+        own: &TlsCredentials,
+        authorities: Vec<Vec<u8>>,
+        link: &[Vec<u8>],
+    ) -> Result<Self, CredentialsError> {
+        let mut roots = RootCertStore::empty();
+        for authority in &authorities {
+            roots.add(authority.as_slice().into()).map_err(unusable)?;
+        }
+        let roots = Arc::new(roots);
+        // The authority is sent as well, because a registering node knows only its fingerprint.
+        let chain = [&own.certificate, &own.authority].into_iter().chain(link);
+        let chain: Vec<_> = chain.cloned().map(CertificateDer::from).collect();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider())
+            .allow_unauthenticated()
+            .build()
+            .map_err(unusable)?;
+        let mut dialling = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(unusable)?
-            .with_root_certificates(self.roots()?)
-            .with_client_auth_cert(self.chain(), self.private_key())
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain[..2].to_vec(), own.private_key())
             .map_err(unusable)?;
-        config.alpn_protocols = vec![ALPN_PEER.to_vec()];
-        config.resumption = rustls::client::Resumption::disabled();
-        config.enable_secret_extraction = true;
-        Ok(Arc::new(config))
+        dialling.alpn_protocols = vec![ALPN_PEER.to_vec()];
+        dialling.resumption = rustls::client::Resumption::disabled();
+        dialling.enable_secret_extraction = true;
+        let mut accepting = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(unusable)?
+            .with_client_cert_verifier(verifier.clone())
+            .with_single_cert(chain, own.private_key())
+            .map_err(unusable)?;
+        accepting.alpn_protocols = [ALPN_PEER, ALPN_JOIN, ALPN_GATEWAY, ALPN_KEYS]
+            .map(<[u8]>::to_vec)
+            .into();
+        accepting.session_storage = Arc::new(NoServerSessionStorage {});
+        accepting.send_tls13_tickets = 0;
+        accepting.enable_secret_extraction = true;
+        Ok(Self {
+            accepting: Arc::new(accepting),
+            authorities,
+            dialling: Arc::new(dialling),
+            verifier,
+        })
+    }
+
+    /// Dials a member to send messages.
+    pub(super) fn dialling(&self) -> Arc<ClientConfig> {
+        self.dialling.clone()
+    }
+
+    /// Dials a member to offer keys.
+    pub(super) fn offering(&self) -> Arc<ClientConfig> {
+        let mut config = ClientConfig::clone(&self.dialling);
+        config.alpn_protocols = vec![ALPN_KEYS.to_vec()];
+        Arc::new(config)
+    }
+
+    /// Whether a client with this certificate would be accepted now.
+    pub(super) fn trusts(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.verifier
+            .verify_client_cert(certificate, &[], UnixTime::now())
+            .is_ok()
     }
 }
 
@@ -172,6 +216,11 @@ pub fn names_node(certificate: &CertificateDer<'_>, node: NodeId, cluster: Clust
     names(certificate, node_name(node, cluster))
 }
 
+/// Whether a certificate that the authority signed is a node's, and no gateway's.
+pub fn names_member(certificate: &CertificateDer<'_>, cluster: ClusterId) -> bool {
+    names(certificate, cluster_name(cluster))
+}
+
 fn names(certificate: &CertificateDer<'_>, name: String) -> bool {
     let Ok(name) = ServerName::try_from(name) else {
         return false;
@@ -195,6 +244,6 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-fn unusable(error: impl std::fmt::Display) -> CredentialsError {
+pub(crate) fn unusable(error: impl std::fmt::Display) -> CredentialsError {
     CredentialsError(error.to_string())
 }

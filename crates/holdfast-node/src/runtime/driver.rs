@@ -263,6 +263,10 @@ impl PeerReceiver for PeerEvents {
     fn up(&self, peer: &Hello) {
         tracing::info!(member = %peer.node, boot = peer.boot, "connected to a member");
         if let Some(inner) = self.inner.upgrade() {
+            if let Some(gossip_socket) = inner.gossip_socket.get() {
+                gossip_socket.note_hello(peer);
+            }
+            inner.clone().share_keys(peer.node);
             inner.send_moves(peer.node);
             inner.feed(Input::PeerUp(peer.node));
         }

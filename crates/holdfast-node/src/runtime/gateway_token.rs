@@ -90,7 +90,8 @@ impl RunningNode {
     }
 
     fn token_with(&self, secret: TokenSecret) -> GatewayToken {
-        let first = GatewayToken::first(self.identity()).0;
+        let identity = self.inner.keys.keyring().used().lend_authority(self.identity());
+        let first = GatewayToken::first(&identity).0;
         GatewayToken(JoinToken { secret, ..first })
     }
 
@@ -117,11 +118,13 @@ pub(super) fn admission(inner: Weak<Inner>) -> Arc<GatewayAdmission> {
 
 async fn admitting_node(inner: Weak<Inner>) -> Option<AdmittingNode> {
     let node = inner.upgrade()?.running()?;
+    let keyring = node.inner.keys.keyring();
     Some(AdmittingNode {
         tokens: node.leased_tokens().await?,
         root: node.cluster().root.clone(),
         is_root_replaced: node.is_root_replaced(),
-        identity: node.identity().clone(),
+        identity: keyring.used().lend_authority(node.identity()),
+        second_context_key: keyring.used().second_context_key(),
         members: node.inner.address_book.peers().into_iter().collect(),
     })
 }

@@ -40,7 +40,7 @@ impl Inner {
     pub(super) fn gossip(self: &Arc<Self>, address: std::net::SocketAddr) -> Result<(), StartError> {
         let config = GossipConfig {
             node: self.identity.node,
-            key: self.identity.secret.derive("gossip"),
+            keys: self.keys.keyring().gossip_keys(),
             address,
             members: self.address_book.peers().into_iter().collect(),
         };

@@ -17,9 +17,11 @@ mod driver;
 mod events;
 mod gateway_messages;
 mod gateway_token;
+mod key_rotation;
 mod local_chunks;
 mod member_search;
 mod membership;
+mod node_certificate;
 mod requests;
 mod shutdown;
 mod start_error;
@@ -28,6 +30,7 @@ mod timer;
 pub use cluster_spec::{ClusterSpec, MemberAddresses, RootKey};
 pub use config::{BODY_BYTES_MAX, GcSettings, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason};
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
+pub use key_rotation::RotationError;
 pub use member_search::NoMajority;
 pub use shutdown::StopError;
 pub use start_error::StartError;
@@ -94,6 +97,7 @@ struct Inner {
     cluster: ClusterSpec,
     address_book: Arc<AddressBook>,
     identity: NodeIdentity,
+    keys: Arc<key_rotation::NodeKeys>,
     timer: timer::WakeupTimer,
     started: Instant,
     /// Members to which messages were dropped because their queue was full. This node compares its
@@ -122,6 +126,7 @@ impl RunningNode {
         let (me, now_ms) = (config.identity.node, driver::wall_ms());
         let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses, now_ms);
         let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
+        let keys = key_rotation::NodeKeys::load(config.data.clone(), &config.identity)?;
         let completions = Arc::new(driver::StoreEvents::default());
         let directory = config.data.join("store");
         let had = store_history(&config.data).map_err(StartError::Identity)?;
@@ -171,6 +176,7 @@ impl RunningNode {
             cluster,
             address_book,
             identity: config.identity,
+            keys,
             timer: timer::WakeupTimer::default(),
             started: Instant::now(),
             members_behind: Mutex::new(Vec::new()),
@@ -197,8 +203,11 @@ impl RunningNode {
             },
         );
         let _ = inner.client.set(WeakClusterClient::of(&client));
-        inner.connect(actor, boot, listener, config.registration_handler)?;
-        Ok(Self { inner, client })
+        client.set_second_context_key(inner.keys.keyring().used().second_context_key());
+        inner.connect(actor, boot, listener, config.registration_handler);
+        let node = Self { inner, client };
+        tokio::spawn(key_rotation::resume(Arc::downgrade(&node.inner), node.keyring()));
+        Ok(node)
     }
 
     /// The client through which front ends send requests to the cluster.
@@ -277,7 +286,7 @@ impl Inner {
         boot: u64,
         listener: Arc<TcpListener>,
         registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
-    ) -> Result<(), StartError> {
+    ) {
         let config = peer::PeerConfig {
             credentials: self.identity.credentials(),
             actor,
@@ -289,10 +298,10 @@ impl Inner {
             gateway_handler: Some(gateway_token::admission(Arc::downgrade(self))),
         };
         let receiver = Arc::new(driver::PeerEvents::new(self));
-        let peers = PeerConnections::start(config, listener, receiver).map_err(StartError::Credentials)?;
+        let keys = key_rotation::RotatingKeys(Arc::downgrade(self), self.keys.clone());
+        let peers = PeerConnections::start_with(config, listener, receiver, Box::new(keys));
         let _ = self.peers.set(peers);
         self.sync_moves();
-        Ok(())
     }
 
     /// `None`: the node was dropped.

@@ -139,7 +139,7 @@ async fn a_gateway_reads_and_writes_like_a_node() {
     let token = client.seal_context(bucket.settings.id, "cat", &outcome.context);
     assert_eq!(
         node.client().open_context(bucket.settings.id, "cat", &token),
-        Some(outcome.context)
+        Some(holdfast_node::client::OpenedContext::Proven(outcome.context))
     );
     let found = gateway.lookup(Position(1)).await.expect("not too busy");
     assert_eq!(found.owner.map(|owner| owner.node), Some(node_id));

@@ -36,7 +36,7 @@ fn talker(node: u64, address: SocketAddr, others: &[(u64, String)]) -> Talker {
     let (sender, heard) = mpsc::unbounded_channel();
     let config = GossipConfig {
         node: NodeId(node),
-        key: KEY,
+        keys: vec![KEY],
         address,
         members: others.iter().map(|(id, name)| (NodeId(*id), name.clone())).collect(),
     };
@@ -63,7 +63,8 @@ async fn datagrams_arrive_and_junk_is_dropped_silently() {
     }
     alice.datagrams.send(NodeId(2), Bytes::from_static(b"one"));
     assert_eq!(next(&mut bob).await, (NodeId(1), Bytes::from_static(b"one")));
-    while bob.datagrams.counters().junk < 3 {
+    // The first datagram of a process counts, too: it is sent again with the challenge.
+    while bob.datagrams.counters().junk < 4 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(bob.datagrams.counters().received, 1);

@@ -11,6 +11,7 @@ mod gateway_secrets;
 mod gateway_sessions;
 mod gossip;
 mod joining;
+mod key_rotation;
 mod refusals;
 mod registry;
 mod sessions;

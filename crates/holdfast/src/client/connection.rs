@@ -195,6 +195,9 @@ fn build(builder: ClientBuilder, endpoints: &Endpoints, ca_bundle: Option<&Path>
         Some(path) => builder = builder.tls_certs_only(read_bundle(path)?),
         // Plain HTTP works without the system's certificates.
         None if !tls => builder = builder.tls_certs_only([]),
+        None if let Some(path) = LocalNode::in_environment().and_then(|node| node.ca_bundle()) => {
+            builder = builder.tls_certs_merge(read_bundle(&path)?);
+        }
         None => {}
     }
     builder.build().map_err(|error| {

@@ -42,7 +42,7 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
         let known = members.filter_map(|member| text(member, name).filter(|endpoint| !endpoint.is_empty()));
         known.collect::<Vec<_>>().join(",")
     };
-    let lines = [
+    let mut lines = vec![
         ("HOLDFAST_S3_ENDPOINTS", endpoints("s3")),
         ("HOLDFAST_REST_ENDPOINTS", endpoints("rest")),
         ("HOLDFAST_ADMIN_TOKEN", token),
@@ -51,6 +51,11 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
         ("AWS_REGION", local_node.region().to_owned()),
         ("AWS_DEFAULT_REGION", local_node.region().to_owned()),
     ];
+    lines.extend(
+        local_node
+            .ca_bundle()
+            .map(|path| ("AWS_CA_BUNDLE", path.display().to_string())),
+    );
     let mut out = Printer::new(as_json);
     let exports = lines
         .iter()

@@ -8,9 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Parser;
+use holdfast_node::identity::NodeIdentity;
+use holdfast_node::identity::keyring::Keyring;
 use reqwest::Url;
 
-use crate::config::{ServerArgs, ServerConfig, load_for_client};
+use crate::config::{AUTHORITY_FILE, ServerArgs, ServerConfig, load_for_client};
 use crate::failure::Failure;
 
 /// Longer files do not hold keys.
@@ -84,8 +86,30 @@ impl LocalNode {
         }
     }
 
+    /// The certificates of the cluster's authority.
+    pub fn authorities_pem(&self) -> Result<String, Failure> {
+        let data = &self.config.data;
+        let identity = NodeIdentity::load(data)?.ok_or_else(|| {
+            Failure::new(
+                format!("{} holds no node of a founded cluster", data.display()),
+                "name the node's data directory with --data",
+            )
+        })?;
+        Ok(Keyring::load(data, &identity)?.authorities_pem())
+    }
+
+    /// The file to trust, if the node runs with `--tls-auto`. The file tells, because the node's
+    /// flags are not known here.
+    pub fn ca_bundle(&self) -> Option<PathBuf> {
+        std::fs::canonicalize(self.config.data.join(AUTHORITY_FILE)).ok()
+    }
+
     fn endpoint(&self, bound: SocketAddr) -> Result<Url, Failure> {
-        let scheme = if self.config.tls.is_some() { "https" } else { "http" };
+        let scheme = if self.config.tls.is_some() || self.ca_bundle().is_some() {
+            "https"
+        } else {
+            "http"
+        };
         let text = format!("{scheme}://{}", dial_address(bound));
         Url::parse(&text).map_err(|error| Failure::new(format!("{text} is not a URL: {error}"), "correct --bind"))
     }

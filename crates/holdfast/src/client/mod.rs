@@ -5,6 +5,7 @@
 //! standard error.
 
 pub mod admin_signature;
+pub mod authority;
 pub mod body_upload;
 pub mod bucket;
 pub mod bucket_policy;

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Subcommand;
-use holdfast_node::client::secrets::{ADMIN_TOKEN, GATEWAY_TOKEN, ROOT_KEY};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::checksum::hex;
 use serde_json::{Value, json};
@@ -19,6 +19,8 @@ use crate::secret_file;
 
 const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
                               Gateways of release 0.1.0 cannot use it: upgrade them.";
+const CERTIFICATES_ADVICE: &str = "Back up identity/ again. Give gateways the new content of the file gateway-token, and\n\
+                                   clients of --tls-auto the output of `holdfast authority`.";
 
 #[derive(Subcommand, Debug)]
 pub enum SecretCommand {
@@ -56,6 +58,7 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             for secret in list(&answer, "secrets") {
                 let shown = |field| text(secret, field).unwrap_or_default().to_owned();
                 let replaced = text(secret, "replaced").map_or_else(|| "never".to_owned(), short_date);
+                let replaced = text(secret, "progress").map_or(replaced, str::to_owned);
                 rows.add([shown("name"), replaced, shown("about")]);
                 if json {
                     out.line("", || secret.clone())?;
@@ -88,13 +91,13 @@ async fn replace(
     let is_drawn = value.is_none() && [ROOT_KEY, ADMIN_TOKEN].contains(&name);
     let is_chosen = value.is_some();
     let value = value.or_else(|| is_drawn.then(|| hex(&random_bytes::<20>())));
-    match rest
-        .post(
-            &["secrets", name, "replace"],
-            json!({ "value": value, "keep_old_s": keep_old_s }),
-        )
-        .await
-    {
+    let path = ["secrets", name, "replace"];
+    let has_steps = [CLUSTER_SECRET, CERTIFICATES].contains(&name);
+    let answer = tokio::select! {
+        answer = rest.post(&path, json!({ "value": value, "keep_old_s": keep_old_s })) => answer,
+        never = show_progress(rest, name), if has_steps && !out.is_json() => match never {},
+    };
+    match answer {
         Ok(mut answer) => {
             // A secret from a file must not end up in the log of a script.
             if is_chosen && let Some(value) = answer.get_mut("value") {
@@ -105,6 +108,8 @@ async fn replace(
                 let _ = writeln!(std::io::stderr(), "Replaced {name}.");
                 if name == GATEWAY_TOKEN {
                     let _ = writeln!(std::io::stderr(), "{GATEWAY_ADVICE}");
+                } else if name == CERTIFICATES {
+                    let _ = writeln!(std::io::stderr(), "{CERTIFICATES_ADVICE}");
                 }
             }
             Ok(())
@@ -118,6 +123,25 @@ async fn replace(
             Err(failure.with_advice(advice))
         }
         Err(failure) => Err(failure),
+    }
+}
+
+/// Prints each step of a replacement that it sees.
+async fn show_progress(rest: &RestClient, name: &str) -> std::convert::Infallible {
+    let mut shown = String::new();
+    loop {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let answer = rest.get(&["secrets"], &[]).await.unwrap_or_default();
+        let secret = list(&answer, "secrets")
+            .iter()
+            .find(|secret| text(secret, "name") == Some(name));
+        if let Some(step) = secret
+            .and_then(|secret| text(secret, "progress"))
+            .filter(|step| *step != shown)
+        {
+            let _ = writeln!(std::io::stderr(), "{step}");
+            step.clone_into(&mut shown);
+        }
     }
 }
 

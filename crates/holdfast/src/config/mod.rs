@@ -27,7 +27,7 @@ use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
-pub use resolve::{NODE_PORT, resolve};
+pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 
 use crate::failure::Failure;
@@ -68,6 +68,8 @@ pub struct ServerConfig {
     pub base_domains: Vec<String>,
     /// `None`: the S3 and REST ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// Whether the node writes the files of `tls` itself.
+    pub tls_auto: bool,
     /// `None`: accepted, with a warning.
     pub secrets_without_tls: Option<bool>,
     /// `None`: the cluster's own.

@@ -67,6 +67,7 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         region: settings.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
         base_domains: base_domains(settings.base_domains.clone().unwrap_or_default())?,
         tls,
+        tls_auto: settings.tls_auto == Some(true),
         secrets_without_tls: settings.secrets_without_tls,
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
@@ -108,8 +109,24 @@ fn upkeep(settings: &NodeSettings) -> RepairIntervals {
     }
 }
 
+/// With `--tls-auto`, the file in the data directory that holds certificate and key.
+pub const AUTO_TLS_FILE: &str = "identity/tls.pem";
+/// With `--tls-auto`, the file in the data directory that clients trust.
+pub const AUTHORITY_FILE: &str = "identity/ca.pem";
+
 fn tls(settings: &NodeSettings) -> Result<Option<TlsFiles>, Failure> {
     match (settings.tls_cert.clone(), settings.tls_key.clone()) {
+        (None, None) if settings.tls_auto == Some(true) => {
+            let key = settings.data_dir().join(AUTO_TLS_FILE);
+            Ok(Some(TlsFiles {
+                certificate: key.clone(),
+                key,
+            }))
+        }
+        _ if settings.tls_auto == Some(true) => Err(Failure::usage(
+            "--tls-auto makes its own certificate",
+            "remove either --tls-auto, or --tls-cert and --tls-key",
+        )),
         (None, None) => Ok(None),
         (Some(cert), Some(key)) => Ok(Some(TlsFiles { certificate: cert, key })),
         (Some(_), None) => Err(Failure::usage(

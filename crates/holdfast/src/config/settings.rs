@@ -143,6 +143,11 @@ pub struct NodeSettings {
     /// Private key of that certificate, in PEM
     #[arg(long, env = "HOLDFAST_TLS_KEY", value_name = "FILE", help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
+    /// Serve S3 and REST over TLS, with a certificate from the cluster's own authority
+    ///
+    /// The node renews it. `holdfast authority` prints the CA certificate for clients.
+    #[arg(long, env = "HOLDFAST_TLS_AUTO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    pub tls_auto: Option<bool>,
     /// Whether other machines may send the admin token, sign in and replace secrets over plain HTTP
     /// [default: they may, with a warning]
     #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
@@ -347,6 +352,7 @@ impl NodeSettings {
             base_domains: self.base_domains.or(other.base_domains),
             tls_cert: self.tls_cert.or(other.tls_cert),
             tls_key: self.tls_key.or(other.tls_key),
+            tls_auto: self.tls_auto.or(other.tls_auto),
             secrets_without_tls: self.secrets_without_tls.or(other.secrets_without_tls),
             admin_token_file: self.admin_token_file.or(other.admin_token_file),
             root_secret_key_file: self.root_secret_key_file.or(other.root_secret_key_file),

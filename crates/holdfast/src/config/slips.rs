@@ -23,7 +23,11 @@ pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
         }
         *setting = Some(meant);
     };
-    let scheme = if settings.tls_cert.is_some() { "https" } else { "http" };
+    let scheme = if settings.tls_cert.is_some() || settings.tls_auto == Some(true) {
+        "https"
+    } else {
+        "http"
+    };
     let url = |text: &str| {
         if text.contains("://") {
             text.to_owned()

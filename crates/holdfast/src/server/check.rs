@@ -81,7 +81,9 @@ fn text(config: &ServerConfig) -> String {
     ];
     lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
     lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
-    if let Some(tls) = &config.tls {
+    if config.tls_auto {
+        lines.push(("tls_auto", true.to_string()));
+    } else if let Some(tls) = &config.tls {
         lines.push(("tls_cert", tls.certificate.display().to_string()));
         lines.push(("tls_key", tls.key.display().to_string()));
     }

@@ -7,6 +7,7 @@
 //! acknowledged write either.
 
 mod admission;
+mod auto_tls;
 mod bootstrap;
 mod check;
 pub mod client_limits;
@@ -228,7 +229,18 @@ async fn serve(
     let mut creating = JoinSet::new();
     creating.spawn(first_entries::create(config.clone(), node.clone()));
     let _ = tokio::time::timeout(FIRST_ENTRIES_WITHIN, creating.join_next()).await;
-    let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
+    let (mut keyring, mut renewing) = (node.keyring(), JoinSet::new());
+    if config.tls_auto {
+        auto_tls::issue(config, &mut keyring)?;
+    } else {
+        // Local commands take this file as the sign that the node speaks TLS.
+        data_dir.remove(crate::config::AUTHORITY_FILE)?;
+    }
+    let frontends = Frontends::bind(api, server).await?;
+    if let Some(tls) = frontends.tls_reloader().filter(|_| config.tls_auto) {
+        renewing.spawn(auto_tls::renew(config.clone(), keyring, tls));
+    }
+    let frontends = RunningFrontends::start(frontends);
     warnings::set_metrics(config);
     info!(
         node = %node.node(), cluster = %node.identity().cluster, members = node.cluster().layout.members().len(),

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use holdfast_api::serve::TlsReloader;
 use holdfast_node::founding::{Seeds, SharedSecret, same_address};
 use holdfast_node::identity::NodeIdentity;
+use holdfast_node::identity::keyring::Keyring;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -32,11 +33,19 @@ impl Preflight {
         };
         found.note(logging::filter(&config.log));
         found.note(machine::check_clock());
-        let certificate = config.tls.clone().map(TlsReloader::load).transpose();
+        let certificate = config
+            .tls
+            .clone()
+            .filter(|_| !config.tls_auto)
+            .map(TlsReloader::load)
+            .transpose();
         found.note(certificate.map_err(|error| Failure::usage(error.to_string(), error.advice())));
         found.note(data_dir::check(&config.data));
         let identity = NodeIdentity::load(&config.data);
         let is_new = matches!(identity, Ok(None));
+        if let Ok(Some(identity)) = &identity {
+            found.note(Keyring::load(&config.data, identity).map_err(Failure::from));
+        }
         found.note(identity.map_err(Failure::from));
         match ports::open(config).await {
             Err(failure) if data_dir::is_in_use(&config.data) => {

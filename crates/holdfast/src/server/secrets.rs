@@ -47,7 +47,8 @@ pub fn keep_files_current(
     data_dir: &DataDir,
     node: &RunningNode,
 ) -> Result<impl Future<Output = Infallible>, Failure> {
-    let mut changes = node.registry_changes();
+    // The gateway token names the authority.
+    let (mut changes, mut keyring) = (node.registry_changes(), node.keyring());
     let mut last = None;
     let mut update = move || {
         let current = current(config, node);
@@ -59,7 +60,10 @@ pub fn keep_files_current(
     };
     update()?;
     Ok(async move {
-        while changes.changed().await.is_ok() {
+        while tokio::select! {
+            changed = changes.changed() => changed.is_ok(),
+            changed = keyring.changed() => changed.is_ok(),
+        } {
             if let Err(failure) = update() {
                 error!(
                     advice = failure.advice,

@@ -24,7 +24,7 @@ pub fn log(config: &ServerConfig) {
     for (port, address) in public_without_tls(config) {
         warn!(
             "INSECURE: {port} is served without TLS on {address}. Anyone on that network can read every object and replay \
-             requests. Set --tls-cert and --tls-key, or bind the port to loopback"
+             requests. Set --tls-cert and --tls-key, or --tls-auto, or bind the port to loopback"
         );
     }
 }

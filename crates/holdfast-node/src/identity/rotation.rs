@@ -1,0 +1,186 @@
+//! The phases in which members replace the keys that they share (rule L9), as a pure state machine.
+//!
+//! Any member may drive a rotation. It offers its state to all members, and takes the next step when
+//! all have agreed. The first step goes to one member after the other, in the order of their ids. So
+//! the first member chooses between two rotations that begin at once.
+//!
+//! **Invariant:** members are at most one step apart, so each accepts what every other one uses.
+
+/// How far a rotation has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RotationPhase {
+    /// Only the newest keys count.
+    Settled,
+    /// The new keys are accepted, and the old ones used.
+    Distributing,
+    /// The new keys are used, and the old ones accepted.
+    Switching,
+    /// All members use the new keys, so gateways can move to them.
+    Draining,
+}
+
+/// The keys `K` of one member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rotation<K> {
+    /// Phases since the founding.
+    pub(super) step: u32,
+    pub(super) newest: K,
+    /// The same as `newest` while settled.
+    pub(super) outgoing: K,
+}
+
+impl<K: Clone + PartialEq> Rotation<K> {
+    pub(super) fn founded(keys: K) -> Self {
+        Self {
+            step: 0,
+            outgoing: keys.clone(),
+            newest: keys,
+        }
+    }
+
+    /// Whether no rotation has ever begun.
+    pub(crate) const fn is_as_founded(&self) -> bool {
+        self.step == 0
+    }
+
+    pub const fn phase(&self) -> RotationPhase {
+        match self.step % 4 {
+            0 => RotationPhase::Settled,
+            1 => RotationPhase::Distributing,
+            2 => RotationPhase::Switching,
+            _ => RotationPhase::Draining,
+        }
+    }
+
+    /// The keys that this member accepts. It uses the first, and both may be the same.
+    pub const fn accepted(&self) -> [&K; 2] {
+        match self.phase() {
+            RotationPhase::Distributing => [&self.outgoing, &self.newest],
+            _ => [&self.newest, &self.outgoing],
+        }
+    }
+
+    /// The keys with which this member signs and seals.
+    pub const fn used(&self) -> &K {
+        self.accepted()[0]
+    }
+
+    /// The first step towards new keys. All members must have agreed to this settled state.
+    pub(crate) fn begin(&self, newest: K) -> Self {
+        assert_eq!(self.phase(), RotationPhase::Settled);
+        Self {
+            step: self.step.saturating_add(1),
+            newest,
+            outgoing: self.newest.clone(),
+        }
+    }
+
+    /// The step to offer once all members have agreed to this one. `None`: the rotation is over.
+    pub(crate) fn next(&self) -> Option<Self> {
+        let outgoing = match self.phase() {
+            RotationPhase::Settled => return None,
+            RotationPhase::Draining => &self.newest,
+            _ => &self.outgoing,
+        };
+        Some(Self {
+            step: self.step.checked_add(1)?,
+            newest: self.newest.clone(),
+            outgoing: outgoing.clone(),
+        })
+    }
+
+    /// What a member does with an offer. A restored backup may be many steps behind.
+    pub(crate) fn judge(&self, offer: &Self) -> OfferVerdict {
+        if offer.step > self.step {
+            OfferVerdict::Adopt
+        } else if offer.newest == self.newest {
+            OfferVerdict::Agree
+        } else {
+            OfferVerdict::Conflict
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OfferVerdict {
+    /// Store the offer durably, act on it, and then agree.
+    Adopt,
+    /// The member has taken this step before.
+    Agree,
+    /// The member takes part in another rotation.
+    Conflict,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{prop, proptest};
+
+    use super::*;
+
+    /// A member that offers steps. A crash loses it.
+    struct Driver {
+        offer: Rotation<usize>,
+        agreed: usize,
+        wanted: Option<usize>,
+    }
+
+    impl Driver {
+        fn new(member: &Rotation<usize>, wanted: Option<usize>) -> Self {
+            Self {
+                offer: member.clone(),
+                agreed: 0,
+                wanted,
+            }
+        }
+
+        /// Makes one offer. `None`: the driver has ended.
+        fn step(mut self, members: &mut [Rotation<usize>]) -> Option<Self> {
+            match members[self.agreed].judge(&self.offer) {
+                OfferVerdict::Adopt => members[self.agreed] = self.offer.clone(),
+                OfferVerdict::Agree => {}
+                OfferVerdict::Conflict => return None,
+            }
+            self.agreed = (self.agreed + 1) % members.len();
+            if self.agreed == 0 {
+                self.offer = self
+                    .offer
+                    .next()
+                    .or_else(|| Some(self.offer.begin(self.wanted.take()?)))?;
+            }
+            Some(self)
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn members_understand_each_other_whoever_drives_and_crashes(
+            events in prop::collection::vec((0..3usize, 0..12u8), 0..300),
+        ) {
+            let mut members = vec![Rotation::founded(0); 3];
+            let mut drivers = [None, None, None];
+            for (time, (at, event)) in events.into_iter().enumerate() {
+                drivers[at] = match drivers[at].take() {
+                    Some(driver) if event > 0 => Driver::step(driver, &mut members),
+                    _ => Some(Driver::new(&members[at], (event % 2 == 1).then_some(time + 1))),
+                };
+                for member in &members {
+                    assert!(members.iter().all(|other| member.accepted().contains(&other.used())));
+                }
+            }
+            let mut driver = Some(Driver::new(&members[0], Some(999)));
+            while let Some(running) = driver {
+                driver = running.step(&mut members);
+            }
+            assert!(members.iter().all(|member| member.accepted() == [&999, &999]));
+        }
+    }
+
+    #[test]
+    fn an_old_backup_follows_the_cluster_and_never_leads_it_back() {
+        let backup = Rotation::founded(0);
+        for later in std::iter::successors(Some(backup.begin(1)), Rotation::next) {
+            assert_eq!(backup.judge(&later), OfferVerdict::Adopt);
+            assert_eq!(later.judge(&backup), OfferVerdict::Conflict);
+        }
+    }
+}

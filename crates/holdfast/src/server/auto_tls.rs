@@ -1,0 +1,62 @@
+//! `--tls-auto`: the cluster's authority certifies the S3 and REST ports of this node.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use holdfast_api::serve::TlsReloader;
+use holdfast_node::identity::keyring::Keyring;
+use reqwest::Url;
+use tokio::sync::watch;
+use tracing::error;
+
+use crate::config::{AUTHORITY_FILE, AUTO_TLS_FILE, ServerConfig};
+use crate::dev::write_secret;
+use crate::failure::Failure;
+
+/// Far more often than a certificate expires, so that a clock that was corrected soon counts.
+const RENEW_EVERY: Duration = Duration::from_secs(3600);
+
+/// Writes a new key with its certificate, and the authority for clients.
+pub fn issue(config: &ServerConfig, keyring: &mut watch::Receiver<Keyring>) -> Result<(), Failure> {
+    let keyring = keyring.borrow_and_update().clone();
+    let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let pem = keyring.certify_hosts(hosts(config), now_s).map_err(|error| {
+        Failure::usage(
+            format!("--tls-auto cannot make a certificate: {error}"),
+            "check the advertised host names, or use --tls-cert and --tls-key",
+        )
+    })?;
+    write_secret(&config.data.join(AUTHORITY_FILE), &keyring.authorities_pem())?;
+    write_secret(&config.data.join(AUTO_TLS_FILE), &pem)
+}
+
+/// Renews the certificate as time passes, and when the authority changes.
+pub async fn renew(config: ServerConfig, mut keyring: watch::Receiver<Keyring>, tls: TlsReloader) {
+    while !matches!(tokio::time::timeout(RENEW_EVERY, keyring.changed()).await, Ok(Err(_))) {
+        let reload = |()| {
+            tls.reload()
+                .map_err(|error| Failure::new(error.to_string(), error.advice()))
+        };
+        if let Err(failure) = issue(&config, &mut keyring).and_then(reload) {
+            error!(
+                advice = failure.advice,
+                "the old certificate stays in use: {}", failure.what
+            );
+        }
+    }
+}
+
+/// The names and addresses under which clients reach this node.
+fn hosts(config: &ServerConfig) -> Vec<String> {
+    let advertised = [&config.s3_advertise, &config.rest_advertise].into_iter();
+    let advertised = advertised.filter_map(|url| Some(Url::parse(url).ok()?.host_str()?.replace(['[', ']'], "")));
+    let bound = [config.s3_bind.ip(), config.rest_bind.ip()].into_iter();
+    let domains = config.base_domains.iter().filter_map(|domain| domain.split(':').next());
+    let mut hosts: Vec<String> = advertised
+        .chain(bound.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()))
+        .chain(domains.flat_map(|domain| [domain.to_owned(), format!("*.{domain}")]))
+        .chain(["localhost", "127.0.0.1", "::1"].map(str::to_owned))
+        .collect();
+    hosts.sort();
+    hosts.dedup();
+    hosts
+}
