@@ -21,9 +21,12 @@ OMITTED = "(omitted)"
 WITH_ACLS = {"x-amz-object-ownership": "ObjectWriter"}
 GRANT, GROUPS = "/AccessControlPolicy/AccessControlList/Grant", "http://acs.amazonaws.com/groups"
 ACL = {f"{GRANT}/Grantee/URI": f"{GROUPS}/s3/LogDelivery", f"{GRANT}/Permission": "READ"}
+CORS_RULE, WEBSITE = "/CORSConfiguration/CORSRule", "/WebsiteConfiguration"
 
 # What an operation needs to succeed, beside the inputs that the model requires.
 BASE_INPUTS: dict[str, Inputs] = {
+    "PutBucketCors": {f"{CORS_RULE}/AllowedOrigin": "*", f"{CORS_RULE}/AllowedMethod": "GET"},
+    "PutBucketWebsite": {f"{WEBSITE}/IndexDocument/Suffix": "index.html"},
     "DeleteObjects": {"/Delete/Object/Key": "key"},
     "CompleteMultipartUpload": {
         "/CompleteMultipartUpload/Part/PartNumber": "1",
@@ -156,7 +159,7 @@ for _name in MODEL.shape_for("PublicAccessBlockConfiguration").members:
         Probe("true", f"<{_name}>true"),
         Probe("false", f"<{_name}>false", instead_of="true"),
     ]
-for _name in ("CreateBucket", "DeleteObjects", "PutBucketPolicy", "PutPublicAccessBlock"):
+for _name in ("PutBucketCors", "PutBucketWebsite", "CreateBucket", "DeleteObjects", "PutBucketPolicy", "PutPublicAccessBlock"):
     PROBES[f"{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
 for _name in DIGESTS:
     _wrong = Probe(checksum(_name, b"other"), "BadDigest")
@@ -190,3 +193,14 @@ PROBES |= {
     f"{GRANT}/Grantee/EmailAddress": [Probe("a@b", "UnresolvableGrant", {f"{GRANT}/Grantee/URI": OMITTED})],
     **dict.fromkeys(("/AccessControlPolicy/Owner/ID", "x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"), [Probe("other", r"\A403")]),
 }
+# These show that an element is stored. test_web.py shows what it does.
+_rule, _all = f"{WEBSITE}/RoutingRules/RoutingRule", f"{WEBSITE}/RedirectAllRequestsTo"
+for _parent, _given, _elements in (
+    (CORS_RULE, {}, "ID=a AllowedOrigin=a AllowedMethod=PUT AllowedHeader=a ExposeHeader=a MaxAgeSeconds=7"),
+    (WEBSITE, {}, "IndexDocument/Suffix=a ErrorDocument/Key=a"),
+    (_all, {f"{WEBSITE}/IndexDocument/Suffix": OMITTED, f"{_all}/HostName": "b"}, "HostName=a Protocol=http Protocol=https"),
+    (f"{_rule}/Condition", {f"{_rule}/Redirect/HostName": "b"}, "KeyPrefixEquals=a HttpErrorCodeReturnedEquals=404"),
+    (f"{_rule}/Redirect", {}, "HostName=a Protocol=http Protocol=https ReplaceKeyWith=a ReplaceKeyPrefixWith=a HttpRedirectCode=307"),
+):
+    for _name, _value in (element.split("=") for element in _elements.split()):
+        PROBES.setdefault(f"{_parent}/{_name}", []).append(Probe(_value, f"<{_name.replace('/', '><')}>{_value}<", _given))

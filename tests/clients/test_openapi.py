@@ -51,9 +51,9 @@ include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_poli
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
-# Nor that a user exists.
+# Nor that a user exists, or what each kind of configuration holds.
 [[operations]]
-include-operation-id = ["change_bucket_ownership"]
+include-operation-id = ["change_bucket_ownership", "replace_bucket_configuration"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 

@@ -89,6 +89,8 @@ def needs(op: str) -> Json:
         return {".object_ownership": "ObjectWriter"}
     if op == "replace_bucket_policy":
         return {".policy": POLICY}
+    if "kind" in inputs_of(op):
+        return {"kind": "website"}
     if "orphan" in op and "id" in inputs_of(op):
         return {"id": ORPHANED}
     if "upload" not in inputs_of(op):
@@ -210,6 +212,18 @@ def _(op: str, name: str) -> None:
     assert stored["public"] and "/folder/*" in stored["policy"]
     assert call(op, PUBLIC | {".confirm_public": False}).json()["error"] == "would_be_public"
     assert "policy" not in ok("bucket_policy")
+
+
+@probe("bucket_configuration replace_bucket_configuration remove_bucket_configuration", "kind")
+def _(op: str, name: str) -> None:
+    assert "no such kind" in call(op, kind="none").text and "no such kind" not in call(op, kind="cors").text
+
+
+@probe("replace_bucket_configuration", ".configuration")
+def _(op: str, name: str) -> None:
+    website = {"IndexDocument": {"Suffix": "index.html"}}
+    assert [call(op, {name: website}, kind=kind).status_code for kind in ("website", "cors")] == [200, 400]
+    assert [ok("bucket_configuration", kind=kind).get("configuration") for kind in ("website", "cors")] == [website, None]
 
 
 @probe("begin_maintenance end_maintenance", "member")

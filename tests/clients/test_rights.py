@@ -272,7 +272,7 @@ def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
     for path, item in operate("GET", "/v1/openapi.json")["paths"].items():
         for method, route in item.items():
             names = [one["name"] for one in route.get("parameters", []) if one["in"] == "query" and one.get("required")]
-            target = path.format(**values) + "?" + "&".join(f"{name}={values[name]}" for name in names)
+            target = path.format(**values, kind="cors") + "?" + "&".join(f"{name}={values[name]}" for name in names)
             body = json.dumps(fields).encode() if (fields := bodies.get(f"{method} {path}")) else b""
             body, headers = (form({}, at.key), FORM) if route["operationId"] == "post_form" else (body, {})
             answer = door.ask(method.upper(), target, body, headers)

@@ -21,7 +21,7 @@ from s3_wire import DIGESTS, Client, Response, checksum
 
 REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 # These operations take 2 s. Each request gets a bucket of its own, so that all can run side by side.
-SLOW = ("PutBucketPolicy", "PutPublicAccessBlock")
+SLOW = ("PutBucketCors", "PutBucketWebsite", "PutBucketPolicy", "PutPublicAccessBlock")
 SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
 # What differs between two runs of one request, and the mere echo of a marker.
 VOLATILE = re.compile(
@@ -74,7 +74,7 @@ class Scene:
     def state(self) -> str:
         targets = ["/", "/model", "/model?uploads", "/model?policy", "/model?publicAccessBlock"]
         targets += ["/model/key?uploadId=" + self.values["upload"]]
-        targets += ["/model?acl", "/model/key?acl"]
+        targets += ["/model?acl", "/model/key?acl", "/model?cors", "/model?website"]
         responses = [self.s3.send_signed("GET", target) for target in targets]
         return "".join(map(transcript, [*responses, self.s3.ask("GET", "", {"x-amz-checksum-mode": "ENABLED"})]))
 
@@ -100,7 +100,7 @@ class Scene:
         s3 = Client(S3_ENDPOINTS[0], fresh())
         s3.ask("PUT", "", WITH_ACLS, key="").expect("200")
         responses = [self.send(operation, inputs, s3=s3), *(s3.ask("GET", query, key="") for query in ("policy", "publicAccessBlock"))]
-        responses += [s3.ask("GET", query, key="") for query in ("acl", "ownershipControls")]
+        responses += [s3.ask("GET", query, key="") for query in ("acl", "ownershipControls", "cors", "website")]
         s3.ask("DELETE", key="").expect("204")
         return "".join(map(transcript, responses)).replace(s3.bucket, "model")
 

@@ -20,6 +20,7 @@ from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_i
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
 from load import load  # noqa: E402
 from rights import rights  # noqa: E402
+from web import web  # noqa: E402
 
 URL = REST_ENDPOINTS[0]
 VICTIM = 2
@@ -646,4 +647,5 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     keys(opened)
     palette(opened)
     rights(opened)
+    web(opened)
 finish()

@@ -16,6 +16,8 @@ pub const USER_METADATA_BYTES_MAX: usize = 2 * 1024;
 pub const OBJECT_HEADERS_BYTES_MAX: usize = 16 * 1024;
 /// Largest XML document. Completing 10,000 parts with checksums takes about 3 MB.
 pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Largest configuration of a bucket, as XML without indentation.
+pub const CONFIGURATION_BYTES_MAX: usize = 30 * 1024;
 /// All that comes before the file in a browser form.
 pub const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
 /// Longest lifetime of a presigned URL: seven days.

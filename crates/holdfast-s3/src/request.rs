@@ -27,6 +27,38 @@ pub struct S3Endpoint {
     pub accepts_sigv2: bool,
 }
 
+impl S3Endpoint {
+    pub(crate) fn check_size(&self, head: &Parts) -> S3Result<()> {
+        let lines = head
+            .headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 4);
+        if lines.sum::<usize>() + head.uri.path_and_query().map_or(0, |uri| uri.as_str().len()) > self.head_bytes_max {
+            let error = RequestHeaderSectionTooLarge.because("Your request's URL and headers exceed the maximum size.");
+            return Err(error.with("MaxSizeAllowed", self.head_bytes_max));
+        }
+        Ok(())
+    }
+
+    /// The scheme by which the client came, for links in the answer.
+    pub(crate) fn scheme(&self, head: &Parts) -> &'static str {
+        let is_https = self.is_https
+            || head
+                .headers
+                .get("x-forwarded-proto")
+                .is_some_and(|scheme| scheme == "https");
+        if is_https { "https" } else { "http" }
+    }
+
+    /// The name of the bucket, also in a request that is not valid.
+    pub fn bucket_of(&self, head: &Parts) -> String {
+        bucket_in_host(&host(head), &self.base_domains).unwrap_or_else(|| {
+            let path = percent_encoding::percent_decode_str(head.uri.path()).decode_utf8_lossy();
+            path.split('/').nth(1).unwrap_or_default().to_owned()
+        })
+    }
+}
+
 /// A request without its body.
 #[derive(Debug)]
 pub struct S3Head {
@@ -41,16 +73,7 @@ pub struct S3Head {
 
 impl S3Head {
     pub fn parse(head: Parts, endpoint: &S3Endpoint) -> S3Result<Self> {
-        let lines = head
-            .headers
-            .iter()
-            .map(|(name, value)| name.as_str().len() + value.len() + 4);
-        if lines.sum::<usize>() + head.uri.path_and_query().map_or(0, |uri| uri.as_str().len())
-            > endpoint.head_bytes_max
-        {
-            let error = RequestHeaderSectionTooLarge.because("Your request's URL and headers exceed the maximum size.");
-            return Err(error.with("MaxSizeAllowed", endpoint.head_bytes_max));
-        }
+        endpoint.check_size(&head)?;
         let path = url::decode(head.uri.path())?;
         let path = path
             .strip_prefix('/')
@@ -178,8 +201,7 @@ impl S3Head {
     /// The URL of the object, under the name by which the client reached this server.
     #[must_use]
     pub fn object_url(&self, endpoint: &S3Endpoint) -> String {
-        let is_https = endpoint.is_https || self.header("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-        let scheme = if is_https { "https" } else { "http" };
+        let scheme = endpoint.scheme(&self.head);
         let bucket = if self.is_virtual_hosted {
             String::new()
         } else {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::checksum::from_hex;
 use crate::error::ErrorCode::InvalidURI;
@@ -36,6 +36,12 @@ pub(crate) fn encode_key(key: &str) -> Cow<'_, str> {
     } else {
         encode_path(key)
     }
+}
+
+/// A URL as a person wrote it. Its escapes, its query and its fragment stay what they are.
+pub(crate) fn encode_location(url: &str) -> Cow<'_, str> {
+    const LOCATION: &AsciiSet = &CONTROLS.add(b' ');
+    utf8_percent_encode(url, LOCATION).into()
 }
 
 /// Whether two hex digits follow each `%`.

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const list = h("div", { class: "notices" });
+const list = h("section", { class: "notices", "aria-label": "Notices" });
 const polite = h("div", { class: "hide", role: "status" });
 
 /** Adds the notice area to the page. */

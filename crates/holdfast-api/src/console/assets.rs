@@ -42,6 +42,7 @@ files![
     "js/rights.js",
     "js/pages/access.js",
     "js/pages/signin.js",
+    "js/pages/web.js",
     "js/pages/ring.js",
     "js/pages/locate.js",
     "js/pages/buckets.js",

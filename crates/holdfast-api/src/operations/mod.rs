@@ -11,6 +11,7 @@
 mod caller;
 mod complete;
 mod conditions;
+mod configurations;
 mod copy;
 mod delete;
 mod error;
@@ -54,6 +55,7 @@ pub struct Backend {
     /// How long a client may pause while it sends a body.
     pub body_idle_timeout: Duration,
     pub(crate) samples: RequestSamples,
+    configurations: configurations::ConfigurationCache,
     readiness: SharedReadiness,
     policies: policy_cache::PolicyCache,
     cluster_id: OnceLock<String>,
@@ -67,6 +69,7 @@ impl Backend {
             server: Box::new(server),
             body_idle_timeout,
             samples: RequestSamples::new(),
+            configurations: configurations::ConfigurationCache::default(),
             readiness: SharedReadiness::default(),
             policies: policy_cache::PolicyCache::default(),
             cluster_id: OnceLock::new(),

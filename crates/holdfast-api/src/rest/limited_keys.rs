@@ -11,6 +11,7 @@ const JUDGED_ROUTES: &[&str] = &[
     "/v1/buckets",
     "/v1/buckets/{bucket}",
     "/v1/buckets/{bucket}/chunks/{*key}",
+    "/v1/buckets/{bucket}/configurations/{kind}",
     "/v1/buckets/{bucket}/locate",
     "/v1/buckets/{bucket}/meta/{*key}",
     "/v1/buckets/{bucket}/objects",

@@ -8,6 +8,7 @@
 //! from the same list, so they cannot disagree.
 
 mod authentication;
+mod bucket_configuration;
 mod bucket_policy;
 mod buckets;
 mod chord;
@@ -53,6 +54,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_s3::signature::SignedPayload;
+use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -105,6 +107,8 @@ pub(crate) struct RestState {
     backend: Arc<Backend>,
     root_key_id: Option<String>,
     region: String,
+    s3_advertise: String,
+    website_hosts: WebsiteHosts,
     watch: ClusterWatch,
     orphans: metrics::OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
@@ -119,6 +123,8 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            s3_advertise: config.s3_advertise.clone(),
+            website_hosts: config.website_hosts.clone(),
             orphans: metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
@@ -307,6 +313,11 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             upload::put,
             upload::post,
             object::delete
+        ))
+        .routes(routes!(
+            bucket_configuration::read,
+            bucket_configuration::replace,
+            bucket_configuration::remove
         ))
         .routes(routes!(meta::read))
         .routes(routes!(orphans::count))

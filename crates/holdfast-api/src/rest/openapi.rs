@@ -179,6 +179,8 @@ mod tests {
             orphans: crate::rest::metrics::OrphanGauge::default(),
             root_key_id: None,
             region: "here-1".to_owned(),
+            s3_advertise: String::new(),
+            website_hosts: Default::default(),
             watch: ClusterWatch::begin(backend, sessions, None),
         }))
     }

@@ -157,6 +157,7 @@ impl Call {
             S3Operation::ListParts(upload, query) => self.app.list_parts(object, upload, query).await?,
             S3Operation::HeadBucket => buckets::head(account, bucket.settings.strict),
             S3Operation::GetBucketLocation => buckets::location(account),
+            S3Operation::Configuration(kind, operation) => Box::pin(app.configure(bucket, kind, operation)).await?,
             S3Operation::DeleteBucket => {
                 backend
                     .client
@@ -249,7 +250,11 @@ async fn abort(object: ObjectRef<'_>, id: UploadId, initiated_s: Option<u64>) ->
 async fn read(object: ObjectRef<'_>, options: ReadOptions) -> S3Result<Response<Body>> {
     let with_parts = options.part_number.is_some();
     let found = object.get(wanted(options.with_body || with_parts)).await?;
-    let (mut response, range) = describe(&found, with_parts)?.read(options)?;
+    send(object, &found, options).await
+}
+
+pub(super) async fn send(object: ObjectRef<'_>, found: &FoundObject, options: ReadOptions) -> S3Result<Response<Body>> {
+    let (mut response, range) = describe(found, options.part_number.is_some())?.read(options)?;
     if found.siblings > 1 {
         response
             .headers_mut()
@@ -258,12 +263,12 @@ async fn read(object: ObjectRef<'_>, options: ReadOptions) -> S3Result<Response<
     let body = if range.is_empty() {
         Body::empty()
     } else {
-        Body::new(object.read(&found, range).await?)
+        Body::new(object.read(found, range).await?)
     };
     Ok(response.map(|_| body))
 }
 
-const fn wanted(with_body_row: bool) -> WantedBodies {
+pub(super) const fn wanted(with_body_row: bool) -> WantedBodies {
     if with_body_row {
         WantedBodies::Newest
     } else {

@@ -4,11 +4,13 @@
 mod access;
 mod acls;
 mod body;
+mod configurations;
 mod dispatch;
 mod errors;
 mod listings;
 mod long_copy;
 mod memory_budget;
+mod website;
 
 use std::sync::Arc;
 
@@ -20,7 +22,8 @@ use holdfast_s3::policy::action_of;
 use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::response::{self, Account};
 use holdfast_s3::signature::SignedPayload;
-use holdfast_s3::{headers, table};
+use holdfast_s3::website::{WebsiteHosts, error_page};
+use holdfast_s3::{cors, headers, table};
 use http::request::Parts;
 use http::{Request, Response};
 use http_body::Body as _;
@@ -42,6 +45,7 @@ pub struct S3App {
     account: Account,
     authenticator: Authenticator,
     rest_port: OtherPort,
+    website_hosts: WebsiteHosts,
     documents: MemoryBudget,
     /// Anybody can send the fields of a form, so they must not compete with documents.
     form_fields: MemoryBudget,
@@ -65,6 +69,7 @@ impl S3App {
             authenticator: Authenticator::new(config, Arc::clone(&backend)),
             backend,
             rest_port: OtherPort::rest(config),
+            website_hosts: config.website_hosts.clone(),
             documents: MemoryBudget::default(),
             form_fields: MemoryBudget::default(),
         }
@@ -84,7 +89,8 @@ impl S3App {
             head.uri.clone(),
             connection,
         );
-        if let Some(redirect) = redirect {
+        let website = self.website_hosts.bucket_of(&head);
+        if let Some(redirect) = redirect.filter(|_| website.is_none()) {
             return log.into_response(redirect);
         }
         let held_back = head.version == http::Version::HTTP_11 && head.headers.contains_key(http::header::EXPECT);
@@ -96,10 +102,33 @@ impl S3App {
         let is_head = head.method == http::Method::HEAD;
         let body = RequestBody::new(body, log.note().clone(), held_back, self.backend.body_idle_timeout);
         let source = RequestSource::new(connection.remote.ip(), self.endpoint.is_https, &head.headers);
-        let mut response = self.answer(head, source, body, &log).await.unwrap_or_else(|error| {
-            let response = response::error(&error, log.path(), log.request_id());
+        // In boxes, so that other requests have no room to reserve for them.
+        let cors = if cors::applies_to(&head) {
+            Some(Box::pin(self.cors_headers(&head, website.as_deref())).await)
+        } else {
+            None
+        };
+        let answer = match (&cors, &website) {
+            (Some(allowed), _) if head.method == http::Method::OPTIONS => {
+                log.note().identify("Preflight", None);
+                allowed.as_ref().map(|_| Response::default()).map_err(Clone::clone)
+            }
+            (_, Some(bucket)) => {
+                log.note().identify("Website", None);
+                Box::pin(self.serve_website(bucket, &head, source)).await
+            }
+            _ => self.answer(head, source, body, &log).await,
+        };
+        let mut response = answer.unwrap_or_else(|error| {
+            let response = match website {
+                Some(_) => error_page(&error, log.request_id()),
+                None => response::error(&error, log.path(), log.request_id()),
+            };
             response.map(|document| if is_head { Body::empty() } else { document.into() })
         });
+        if let Some(Ok(allowed)) = cors {
+            response.headers_mut().extend(allowed);
+        }
         headers::set(response.headers_mut(), "x-amz-request-id", log.request_id());
         log.into_response(response)
     }

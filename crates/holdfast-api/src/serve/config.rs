@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_s3::website::WebsiteHosts;
+
 /// Configuration of the API servers.
 #[derive(Clone, Debug)]
 pub struct ApiConfig {
@@ -15,6 +17,8 @@ pub struct ApiConfig {
     pub s3_advertise: String,
     /// The URL at which clients reach REST. Empty: the bound port.
     pub rest_advertise: String,
+    /// Host names under which the S3 port serves websites.
+    pub website_hosts: WebsiteHosts,
     /// Region of this cluster.
     pub region: String,
     /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
@@ -92,6 +96,7 @@ impl Default for ApiConfig {
         Self {
             s3_addresses: vec![any_port(9000)],
             rest_addresses: vec![any_port(9001)],
+            website_hosts: WebsiteHosts::default(),
             region: "us-east-1".to_owned(),
             base_domains: Vec::new(),
             s3_advertise: String::new(),

@@ -196,6 +196,7 @@ impl ClusterClient {
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
         let system = self.system().await.map_err(DeleteBucketFault::Read)?;
         let (client, mut deletion) = (self.clone(), BucketDeletion::new(system, bucket.clone()));
+        let id = bucket.settings.id;
         // In a task of its own, so that a client that hangs up does not leave the bucket closed.
         let task = tokio::spawn(async move {
             loop {
@@ -208,6 +209,9 @@ impl ClusterClient {
                         .inner
                         .handler
                         .note_entry(&RegistryEntry::Bucket(deletion.bucket().clone()), Instant::now());
+                    if result.is_ok() {
+                        tokio::spawn(client.clear_settings(id));
+                    }
                     return result;
                 }
             }

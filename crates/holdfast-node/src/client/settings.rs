@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use holdfast_core::registry::{RegistryEntry, StoredSetting, setting_row_key};
+use holdfast_core::ids::BucketId;
+use holdfast_core::registry::{RegistryEntry, StoredSetting, bucket_setting_name, setting_row_key};
 use holdfast_core::request::{ReadFault, WriteError};
 
 use super::leases::LEASE;
@@ -31,6 +32,19 @@ impl ClusterClient {
             _ => None,
         });
         Ok(settings.collect())
+    }
+
+    /// Frees the settings of a deleted bucket. One that stays after a failure only takes room, because
+    /// no bucket gets this id again.
+    pub(super) async fn clear_settings(self, bucket: BucketId) {
+        for (name, _) in self
+            .settings(&bucket_setting_name(bucket, ""))
+            .await
+            .unwrap_or_default()
+        {
+            let cleared = RegistryEntry::Setting(StoredSetting { name, value: None });
+            let _ = self.change_entry(cleared.row_key(), |_| Some(cleared.clone())).await;
+        }
     }
 
     /// Replaces the value of a setting by what `change` makes of it, which is at most

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use holdfast_core::bucket::{AccessKey, KeyState, key_id};
 use holdfast_core::content::StoredBody;
 use holdfast_core::ids::{ObjectKey, RequestId, SYSTEM_BUCKET};
-use holdfast_core::registry::{RegistryEntry, access_key_row_key, bucket_row_key, system_settings};
+use holdfast_core::registry::{
+    RegistryEntry, access_key_row_key, bucket_row_key, bucket_setting_name, system_settings,
+};
 use holdfast_core::request::{Get, Put, PutValue, ReadFault, WantedBodies};
 use holdfast_core::wire::rows::{decode_entry_row, encode_entry_with};
 use holdfast_node::client::CreateBucket;
@@ -105,6 +107,38 @@ async fn impossible_key_ids_are_refused_without_a_read() {
     let unknown = tokio::time::timeout(Duration::from_secs(30), node.client().access_key(&key_id(7))).await;
     let unknown = unknown.expect("answered");
     assert!(matches!(unknown, Err(ReadFault::Unavailable { .. })), "{unknown:?}");
+    node.stop().await.expect("stops");
+}
+
+#[tokio::test]
+async fn only_a_deleted_bucket_loses_its_settings() {
+    let scratch = TestDirectory::new();
+    let node = first_of(&scratch, 1).await;
+    let create = async |name: &str| {
+        let bucket = node
+            .client()
+            .create_bucket(name, CreateBucket::default())
+            .await
+            .expect("made")
+            .bucket;
+        let setting = bucket_setting_name(bucket.settings.id, "cors");
+        node.client()
+            .change_setting(&setting, |_| Some(name.into()))
+            .await
+            .expect("set");
+        bucket
+    };
+    let (gone, _) = tokio::join!(create("gone"), create("kept"));
+    node.client().delete_bucket(&gone).await.expect("deleted");
+    let mut left = Vec::new();
+    for _ in 0..200 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        left = node.client().settings("bucket/").await.expect("listed");
+        if left.len() < 2 {
+            break;
+        }
+    }
+    assert!(left.iter().map(|(_, value)| &**value).eq(["kept"]), "{left:?}");
     node.stop().await.expect("stops");
 }
 

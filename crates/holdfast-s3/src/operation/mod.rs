@@ -9,6 +9,7 @@ pub mod objects;
 use std::ops::Range;
 
 use crate::checksum::UploadChecksum;
+use crate::configuration::{ConfigurationKind, ConfigurationOperation};
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::form::FormSuccess;
 use crate::multipart::{UploadCompletion, UploadName};
@@ -31,6 +32,7 @@ pub enum S3Operation {
     HeadBucket,
     DeleteBucket,
     GetBucketLocation,
+    Configuration(&'static ConfigurationKind, ConfigurationOperation),
     /// Both versions of ListObjects, and ListObjectVersions.
     ListObjects(ObjectsQuery),
     PutObject(Vec<(String, String)>, WriteConditions),

@@ -1,7 +1,7 @@
 //! Parses requests about one object or one upload that say everything in their head.
 
 use http::header::{IF_RANGE, RANGE};
-use http::{HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 use super::listings::PartsQuery;
 use super::{S3Operation, check_version};
@@ -14,7 +14,7 @@ use crate::preconditions::Preconditions;
 use crate::range::ByteRange;
 use crate::request::{S3Head, header_line};
 use crate::write_conditions::{WriteConditions, parse_time};
-use crate::{names, table, url};
+use crate::{headers, names, table, url};
 
 /// The inputs of GetObject and HeadObject.
 #[derive(Debug)]
@@ -29,10 +29,25 @@ pub struct ReadOptions {
     pub overrides: Vec<(HeaderName, HeaderValue)>,
 }
 
+impl ReadOptions {
+    /// The inputs that HTTP itself defines.
+    pub fn of(method: &Method, sent: &HeaderMap) -> Self {
+        Self {
+            with_body: method == Method::GET,
+            preconditions: Preconditions::from_headers(sent),
+            range: headers::value(sent, RANGE).and_then(|value| ByteRange::parse(&value)),
+            if_range: headers::value(sent, IF_RANGE).map(String::from),
+            part_number: None,
+            with_checksum: false,
+            overrides: Vec::new(),
+        }
+    }
+}
+
 pub(crate) fn read(request: &S3Head) -> S3Result<S3Operation> {
-    let range = request.header(RANGE).and_then(|value| ByteRange::parse(&value));
+    let plain = ReadOptions::of(&request.head.method, &request.head.headers);
     let part_number = request.query.get("partNumber").map(part_number).transpose()?;
-    if range.is_some() && part_number.is_some() {
+    if plain.range.is_some() && part_number.is_some() {
         return Err(InvalidRequest.because("Cannot specify both Range header and partNumber query parameter."));
     }
     let overrides = request.query.iter().filter_map(|(name, value)| {
@@ -40,15 +55,12 @@ pub(crate) fn read(request: &S3Head) -> S3Result<S3Operation> {
         (object_headers::is_stored(name) && !name.starts_with("x-amz-")).then(|| header_line(name, value))
     });
     Ok(S3Operation::ReadObject(ReadOptions {
-        with_body: request.head.method == Method::GET,
-        preconditions: Preconditions::from_headers(&request.head.headers),
-        range,
-        if_range: request.header(IF_RANGE).map(String::from),
         part_number,
         with_checksum: request
             .header("x-amz-checksum-mode")
             .is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")),
         overrides: overrides.collect::<S3Result<_>>()?,
+        ..plain
     }))
 }
 

@@ -58,7 +58,7 @@ pub fn action_of(operation: &'static str) -> &'static str {
         "GetObjectLockConfiguration" => "GetBucketObjectLockConfiguration",
         "GetPublicAccessBlock" => "GetBucketPublicAccessBlock",
         "PutPublicAccessBlock" | "DeletePublicAccessBlock" => "PutBucketPublicAccessBlock",
-        "DeleteBucketCors" => "PutBucketCORS",
+        "PutBucketCors" | "DeleteBucketCors" => "PutBucketCORS",
         "DeleteBucketEncryption" => "PutEncryptionConfiguration",
         "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
         "DeleteBucketOwnershipControls" => "PutBucketOwnershipControls",

@@ -11,8 +11,6 @@
 mod page;
 pub(crate) mod rows;
 
-use http::Method;
-
 use crate::body::BodyKind;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
@@ -72,7 +70,6 @@ pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
                 .find(|(name, value)| lists(SUB_RESOURCES, name, value))
             {
                 Some((name, _)) => S3Error::not_implemented(&format!("{method} of the sub-resource {name}")),
-                None if method == Method::OPTIONS => S3Error::not_implemented("CORS"),
                 None if target == Target::Service => S3Error::not_implemented(&format!("{method} /")),
                 None => MethodNotAllowed
                     .because("The specified method is not allowed against this resource.")

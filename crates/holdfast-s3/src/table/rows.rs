@@ -4,12 +4,14 @@
 use super::Target::{Bucket, Object, Service};
 use super::{OperationRow, Parser, Target};
 use crate::body::BodyKind;
+use crate::cors::CORS;
 use crate::error::ErrorCode;
 use crate::error::S3Result;
 use crate::operation::Unset::{Deleted, Empty, Missing};
 use crate::operation::access::{self, AccessOperation};
 use crate::operation::{S3Operation, Unset, acls, documents, listings, objects};
 use crate::request::S3Head;
+use crate::website::WEBSITE;
 
 /// Parameters that name an operation.
 pub(super) const SUB_RESOURCES: &str = "abac accelerate acl analytics annotation attributes cors \
@@ -119,6 +121,16 @@ pub(crate) const ROWS: &[OperationRow] = &[
     // The fields of a form are held to the row of PutObject.
     row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
 
+    document("PutBucketCors", ("PUT", Bucket, "cors"), |_, document| CORS.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "ID AllowedOrigin AllowedMethod AllowedHeader ExposeHeader MaxAgeSeconds"]),
+    document("PutBucketWebsite", ("PUT", Bucket, "website"), |_, document| WEBSITE.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "Suffix Key HostName Protocol KeyPrefixEquals HttpErrorCodeReturnedEquals",
+            "ReplaceKeyPrefixWith ReplaceKeyWith HttpRedirectCode"]),
+    row("GetBucketCors", ("GET", Bucket, "cors"), |_| CORS.get()),
+    row("DeleteBucketCors", ("DELETE", Bucket, "cors"), |_| CORS.delete()),
+    row("GetBucketWebsite", ("GET", Bucket, "website"), |_| WEBSITE.get()),
+    row("DeleteBucketWebsite", ("DELETE", Bucket, "website"), |_| WEBSITE.delete()),
+
     document("PutBucketPolicy", ("PUT", Bucket, "policy"), access::put_policy)
         .keeps(&[CHECKSUMS, ALGORITHM, "Policy"])
         .ignores(&["x-amz-confirm-remove-self-bucket-access=false"])
@@ -148,8 +160,6 @@ pub(crate) const ROWS: &[OperationRow] = &[
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
     get("GetBucketLifecycleConfiguration", "lifecycle", Missing(ErrorCode::NoSuchLifecycleConfiguration, "lifecycle")),
     get("GetBucketTagging", "tagging", Missing(ErrorCode::NoSuchTagSet, "tags")),
-    get("GetBucketCors", "cors", Missing(ErrorCode::NoSuchCORSConfiguration, "CORS configuration")),
-    get("GetBucketWebsite", "website", Missing(ErrorCode::NoSuchWebsiteConfiguration, "website configuration")),
     get("GetBucketEncryption", "encryption",
         Missing(ErrorCode::ServerSideEncryptionConfigurationNotFoundError, "encryption")),
     get("GetBucketReplication", "replication",
@@ -158,8 +168,6 @@ pub(crate) const ROWS: &[OperationRow] = &[
         Missing(ErrorCode::ObjectLockConfigurationNotFoundError, "Object Lock configuration")),
     delete("DeleteBucketLifecycle", "lifecycle"),
     delete("DeleteBucketTagging", "tagging"),
-    delete("DeleteBucketCors", "cors"),
-    delete("DeleteBucketWebsite", "website"),
     delete("DeleteBucketEncryption", "encryption"),
     delete("DeleteBucketReplication", "replication"),
     list("ListBucketAnalyticsConfigurations", "analytics", "ListBucketAnalyticsConfigurationResult"),

@@ -93,6 +93,18 @@ impl Element {
             .ok_or_else(|| malformed(format!("{} lacks {name}", self.name)))
     }
 
+    /// Takes out a child that may stand once. `read` must take out all that it holds.
+    pub(crate) fn take_with<T>(&mut self, name: &str, read: fn(&mut Self) -> S3Result<T>) -> S3Result<Option<T>> {
+        let mut all = self.take_all(name);
+        let Some(mut child) = all.pop() else { return Ok(None) };
+        if !all.is_empty() {
+            return Err(malformed(format!("{name} must stand once")));
+        }
+        let value = read(&mut child)?;
+        child.finish()?;
+        Ok(Some(value))
+    }
+
     /// Refuses children that were not taken out, so that none is dropped.
     pub(crate) fn finish(self) -> S3Result<()> {
         self.children.first().map_or(Ok(()), |child| {

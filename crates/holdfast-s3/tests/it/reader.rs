@@ -38,15 +38,19 @@ pub fn signed(text: impl AsRef<[u8]>) -> Option<Parts> {
     Some(head)
 }
 
-/// Reads a request whose body arrives in pieces of this size. Returns `bucket/key`, the operation
-/// and the data.
-pub fn read(head: Parts, body: &[u8], piece_bytes: usize) -> S3Result<(String, S3Operation, Vec<u8>)> {
-    let endpoint = S3Endpoint {
+pub fn endpoint() -> S3Endpoint {
+    S3Endpoint {
         base_domains: vec!["s3.amazonaws.com".to_owned()],
         is_https: false,
         head_bytes_max: 32 * 1024,
         accepts_sigv2: true,
-    };
+    }
+}
+
+/// Reads a request whose body arrives in pieces of this size. Returns `bucket/key`, the operation
+/// and the data.
+pub fn read(head: Parts, body: &[u8], piece_bytes: usize) -> S3Result<(String, S3Operation, Vec<u8>)> {
+    let endpoint = endpoint();
     let mut request = S3Head::parse(head, &endpoint)?;
     let row = table::route(&request)?;
     let mut pieces = body.chunks(piece_bytes);

@@ -8,7 +8,9 @@ use rusty_s3::Method;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
+use crate::client::bucket_cors::{self, BucketCorsArgs};
 use crate::client::bucket_policy::{self, BucketPolicyArgs};
+use crate::client::bucket_website::{self, BucketWebsiteArgs};
 use crate::client::connection::{RestArgs, S3Args};
 use crate::client::orphans::{self, OrphansArgs};
 use crate::client::print::Printer;
@@ -54,7 +56,7 @@ pub struct RbArgs {
     pub s3: S3Args,
 }
 
-/// Show details of a bucket
+/// Show or change a bucket: its policy, website and CORS rules
 #[derive(Subcommand, Debug)]
 pub enum BucketCommand {
     /// Show the number of objects, their size, and the settings of a bucket
@@ -66,6 +68,8 @@ pub enum BucketCommand {
     },
     Policy(BucketPolicyArgs),
     Owner(BucketOwnerArgs),
+    Website(BucketWebsiteArgs),
+    Cors(BucketCorsArgs),
     Orphans(OrphansArgs),
 }
 
@@ -148,6 +152,8 @@ pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
         BucketCommand::Policy(args) => bucket_policy::run(args, json).await,
         BucketCommand::Owner(args) => users::bucket_owner(args, json).await,
+        BucketCommand::Website(args) => bucket_website::run(args, json).await,
+        BucketCommand::Cors(args) => bucket_cors::run(args, json).await,
         BucketCommand::Orphans(args) => orphans::run(args, json).await,
     }
 }

@@ -53,9 +53,9 @@ pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
     let path = ["buckets", name, "policy"];
     let answer = if let Some(file) = &args.set {
         let policy = policy_file::read(file, PolicyHolder::Bucket(name))?;
-        set(&rest, &args, &policy, "read what this policy allows to \"*\"").await?
+        set(&rest, name, args.yes, &policy, "read what this policy allows to \"*\"").await?
     } else if args.public {
-        make_public(&rest, &args).await?
+        make_public(&rest, name, args.prefix.as_deref().unwrap_or_default(), args.yes).await?
     } else if args.remove {
         rest.delete(&path).await?
     } else {
@@ -77,8 +77,7 @@ pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn make_public(rest: &RestClient, args: &BucketPolicyArgs) -> Result<Value, Failure> {
-    let (name, prefix) = (args.bucket.as_str(), args.prefix.as_deref().unwrap_or_default());
+pub async fn make_public(rest: &RestClient, name: &str, prefix: &str, yes: bool) -> Result<Value, Failure> {
     let policy = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
     let before = rest.get(&["buckets", name, "policy"], &[]).await?;
     // Not even --yes replaces another policy, which may hold a `Deny`.
@@ -86,26 +85,25 @@ async fn make_public(rest: &RestClient, args: &BucketPolicyArgs) -> Result<Value
         return Err(Failure::new(
             format!("hf://{name} has another policy, which --public would replace"),
             format!(
-                "save it with `holdfast bucket policy {name} > FILE`, add a statement and use --set FILE; or --remove it first"
+                "save it with `holdfast bucket policy {name} > FILE`, add a statement and give that command --set FILE; or --remove"
             ),
         ));
     }
     let opened = format!("read all present and future objects that begin with hf://{name}/{prefix}");
-    set(rest, args, &policy, &opened).await
+    set(rest, name, yes, &policy, &opened).await
 }
 
 /// `opened` says what strangers could do if the policy is public.
-async fn set(rest: &RestClient, args: &BucketPolicyArgs, policy: &str, opened: &str) -> Result<Value, Failure> {
-    let path = ["buckets", &args.bucket, "policy"];
+async fn set(rest: &RestClient, name: &str, yes: bool, policy: &str, opened: &str) -> Result<Value, Failure> {
+    let path = ["buckets", name, "policy"];
     let put = |is_confirmed: bool| {
         let body = Body::json(&json!({ "policy": policy, "confirm_public": is_confirmed }));
         rest.try_write(Method::PUT, &path, &[], Some(body))
     };
-    let mut outcome = put(args.yes).await?;
+    let mut outcome = put(yes).await?;
     if outcome.as_ref().is_err_and(|refused| refused.code == "would_be_public") {
         confirm(&format!(
-            "this makes hf://{} public: anybody who reaches the cluster needs no key to {opened}",
-            args.bucket
+            "this makes hf://{name} public: anybody who reaches the cluster needs no key to {opened}"
         ))?;
         outcome = put(true).await?;
     }

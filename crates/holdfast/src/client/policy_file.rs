@@ -14,6 +14,16 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The text of a valid policy. The path `-` is standard input.
 pub fn read(path: &Path, holder: PolicyHolder<'_>) -> Result<String, Failure> {
+    policy_in(&text(path)?, holder).map_err(|why| {
+        Failure::usage(
+            format!("{}: {}", path.display(), why.trim_end_matches('.')),
+            "correct the file; docs/rights.md has examples and the grammar",
+        )
+    })
+}
+
+/// The text of a policy or of another small document.
+pub fn text(path: &Path) -> Result<String, Failure> {
     // The aws cli names files like this.
     let path = path
         .to_str()
@@ -27,26 +37,24 @@ pub fn read(path: &Path, holder: PolicyHolder<'_>) -> Result<String, Failure> {
     };
     outcome.map_err(|error| {
         Failure::io(format!("{} cannot be read", path.display()), &error)
-            .with_advice("name a readable file that holds the policy, or - for standard input")
+            .with_advice("name a readable file, or - for standard input")
             .exit(Exit::Usage)
     })?;
-    policy_in(&bytes, holder).map_err(|why| {
-        Failure::usage(
-            format!("{}: {}", path.display(), why.trim_end_matches('.')),
-            "correct the file; docs/rights.md has examples and the grammar",
-        )
-    })
-}
-
-fn policy_in(file: &[u8], holder: PolicyHolder<'_>) -> Result<String, String> {
-    let mut text = match file {
+    let text = match &bytes[..] {
         // Windows PowerShell writes UTF-16 when output is redirected.
         [0xFF, 0xFE, rest @ ..] => {
             let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
-            String::from_utf16(&units).map_err(|error| error.to_string())?
+            String::from_utf16(&units).ok()
         }
-        _ => AccessPolicy::text_of(file).map_err(|error| error.message)?.to_owned(),
+        _ => String::from_utf8(bytes).ok(),
     };
+    text.ok_or_else(|| Failure::usage(format!("{} is not text", path.display()), "save the file as UTF-8"))
+}
+
+fn policy_in(file: &str, holder: PolicyHolder<'_>) -> Result<String, String> {
+    let mut text = AccessPolicy::text_of(file.as_bytes())
+        .map_err(|error| error.message)?
+        .to_owned();
     match serde_json::from_str::<Value>(&text) {
         // `aws s3api get-bucket-policy` prints the policy as a string in an object.
         Ok(Value::Object(saved)) if saved.len() == 1 => {

@@ -7,6 +7,7 @@
 mod bootstrap;
 mod environment;
 mod file;
+pub mod host_names;
 mod minio;
 mod resolve;
 mod secret_files;
@@ -24,6 +25,7 @@ use holdfast_api::serve::TlsFiles;
 use holdfast_core::bucket::AccessKey;
 use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
+use holdfast_s3::website::WebsiteHosts;
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
@@ -66,6 +68,8 @@ pub struct ServerConfig {
     pub region: String,
     /// Domains below which buckets are host names.
     pub base_domains: Vec<String>,
+    /// Host names under which the S3 port serves websites.
+    pub website_hosts: WebsiteHosts,
     /// `None`: the S3 and REST ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
     /// Whether the node writes the files of `tls` itself.

@@ -10,6 +10,7 @@ use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 use holdfast_s3::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
+use crate::config::host_names::{base_domains, website_hosts};
 use crate::config::{LogFormat, NodeSettings, ServerConfig, slips};
 use crate::failure::Failure;
 
@@ -65,7 +66,8 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         rest_bind,
         node_bind,
         region: settings.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
-        base_domains: base_domains(settings.base_domains.clone().unwrap_or_default())?,
+        base_domains: base_domains(&settings)?,
+        website_hosts: website_hosts(&settings)?,
         tls,
         tls_auto: settings.tls_auto == Some(true),
         secrets_without_tls: settings.secrets_without_tls,
@@ -221,20 +223,6 @@ fn name(what: &str, name: String) -> Result<String, Failure> {
         ));
     }
     Ok(name)
-}
-
-fn base_domains(domains: Vec<String>) -> Result<Vec<String>, Failure> {
-    for domain in &domains {
-        let labels = domain.split('.');
-        let valid = |label: &str| !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-        if !labels.clone().all(valid) || domain.parse::<IpAddr>().is_ok() {
-            return Err(Failure::usage(
-                format!("`{domain}` is not a valid base domain"),
-                "write for example s3.example.org",
-            ));
-        }
-    }
-    Ok(domains.into_iter().map(|domain| domain.to_ascii_lowercase()).collect())
 }
 
 fn advertised_host(advertise: Option<&str>, bound: SocketAddr) -> String {

@@ -134,6 +134,26 @@ pub struct NodeSettings {
         help_heading = "S3"
     )]
     pub base_domains: Option<Vec<String>>,
+    /// Domain for websites, may be repeated: with web.example.org, blog.web.example.org is the website
+    /// of the bucket blog [default: s3-website.localhost]
+    #[arg(
+        long = "website-domain",
+        env = "HOLDFAST_WEBSITE_DOMAINS",
+        value_name = "DOMAIN",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_domains: Option<Vec<String>>,
+    /// Host that is the website of the bucket with the same name, may be repeated; with '*', the S3
+    /// port serves only websites
+    #[arg(
+        long = "website-host",
+        env = "HOLDFAST_WEBSITE_HOSTS",
+        value_name = "HOST",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_hosts: Option<Vec<String>>,
 
     /// Certificate chain of the S3 and REST ports, in PEM; without it they speak plain HTTP
     ///
@@ -350,6 +370,8 @@ impl NodeSettings {
             node_advertise: self.node_advertise.or(other.node_advertise),
             region: self.region.or(other.region),
             base_domains: self.base_domains.or(other.base_domains),
+            website_domains: self.website_domains.or(other.website_domains),
+            website_hosts: self.website_hosts.or(other.website_hosts),
             tls_cert: self.tls_cert.or(other.tls_cert),
             tls_key: self.tls_key.or(other.tls_key),
             tls_auto: self.tls_auto.or(other.tls_auto),

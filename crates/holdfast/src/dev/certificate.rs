@@ -9,6 +9,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 
+use crate::config::host_names::WEBSITE_DOMAIN_DEFAULT;
 use crate::dev::cluster::{make_dir, write_secret};
 use crate::failure::Failure;
 
@@ -34,7 +35,8 @@ fn make() -> Result<(String, String, String), rcgen::Error> {
     let authority_key = KeyPair::generate()?;
     let authority_pem = authority.self_signed(&authority_key)?.pem();
 
-    let names = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    let websites = format!("*.{WEBSITE_DOMAIN_DEFAULT}");
+    let names = ["localhost", "127.0.0.1", "::1", &websites].map(str::to_owned);
     let mut node = CertificateParams::new(names)?;
     node.distinguished_name.push(DnType::CommonName, "localhost");
     node.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -59,6 +59,26 @@ pub struct GatewayArgs {
         help_heading = "S3"
     )]
     pub base_domains: Option<Vec<String>>,
+    /// Domain for websites, may be repeated: with web.example.org, blog.web.example.org is the website
+    /// of the bucket blog [default: s3-website.localhost]
+    #[arg(
+        long = "website-domain",
+        env = "HOLDFAST_WEBSITE_DOMAINS",
+        value_name = "DOMAIN",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_domains: Option<Vec<String>>,
+    /// Host that is the website of the bucket with the same name, may be repeated; with '*', the S3
+    /// port serves only websites
+    #[arg(
+        long = "website-host",
+        env = "HOLDFAST_WEBSITE_HOSTS",
+        value_name = "HOST",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_hosts: Option<Vec<String>>,
 
     /// Certificate chain of the S3 and REST ports, in PEM; without it they speak plain HTTP
     ///
@@ -145,6 +165,8 @@ impl GatewayArgs {
             rest_bind: self.rest_bind,
             region: self.region.clone(),
             base_domains: self.base_domains.clone(),
+            website_domains: self.website_domains.clone(),
+            website_hosts: self.website_hosts.clone(),
             tls_cert: self.tls_cert.clone(),
             tls_key: self.tls_key.clone(),
             secrets_without_tls: self.secrets_without_tls,

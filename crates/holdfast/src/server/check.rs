@@ -46,6 +46,8 @@ fn text(config: &ServerConfig) -> String {
         ("node_advertise", config.node_advertise.clone()),
         ("region", config.region.clone()),
         ("base_domains", config.base_domains.join(", ")),
+        ("website_domains", config.website_hosts.domains.join(", ")),
+        ("website_hosts", config.website_hosts.names.join(", ")),
         ("log_format", format!("{:?}", config.log_format).to_lowercase()),
         ("log", config.log.clone()),
         ("unsafe_no_sync", config.unsafe_no_sync.to_string()),

@@ -66,6 +66,7 @@ pub fn api_config(
         s3_advertise: config.s3_advertise.clone(),
         rest_advertise: config.rest_advertise.clone(),
         region: config.region.clone(),
+        website_hosts: config.website_hosts.clone(),
         base_domains: config.base_domains.clone(),
         admin_token,
         secrets_without_tls: config.secrets_without_tls,

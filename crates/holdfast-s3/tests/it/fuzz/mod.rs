@@ -1,6 +1,7 @@
 //! Feeds changed requests to the parsers. None may panic, the way a body is cut into pieces must not
 //! matter, and what a signature or checksum covers must arrive unchanged or not at all.
 
+mod configurations;
 mod mutate;
 mod rights;
 

@@ -1,0 +1,156 @@
+//! The configurations of a bucket, such as its website: read, replace and remove one. S3 sees the
+//! same as XML.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::configuration::{ConfigurationKind, KINDS};
+use holdfast_s3::website::WEBSITE;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::openapi::schema::Object;
+use utoipa::{IntoParams, ToSchema};
+
+use super::buckets::{InBucket, document};
+use super::json::{SortedJson, Success, one_of};
+use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
+use super::{App, By, RestState};
+use crate::operations::WantedAction;
+use crate::problem::{ApiResult, Problem};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct OfKind {
+    /// Which configuration
+    #[param(schema_with = kind_names)]
+    kind: String,
+}
+
+fn kind_names() -> Object {
+    one_of(KINDS.map(|kind| kind.name))
+}
+
+impl OfKind {
+    fn find(&self) -> ApiResult<&'static ConfigurationKind> {
+        KINDS.into_iter().find(|kind| kind.name == self.kind).ok_or_else(|| {
+            let names = KINDS.map(|kind| kind.name).join(", ");
+            Problem::bad_request(
+                format!("a bucket has no such kind of configuration, only: {names}"),
+                "end the path with one of these",
+            )
+        })
+    }
+}
+
+/// The new configuration of a bucket
+#[derive(Deserialize, Default, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewConfiguration {
+    /// The JSON that the aws cli takes, or a string with that JSON or with S3's XML
+    configuration: Value,
+}
+
+/// One configuration of a bucket
+#[derive(Serialize, ToSchema)]
+#[schema(as = BucketConfiguration)]
+pub(super) struct ConfigurationJson {
+    status: Success,
+    /// As the aws cli prints it. Absent if the bucket has none
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Object, required = false)]
+    configuration: Option<Value>,
+    /// For a website: its address on this server
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    url: Option<String>,
+    /// Whether the bucket's policy allows something to everybody
+    public: bool,
+}
+
+type ConfigurationAnswer = ApiResult<SortedJson<ConfigurationJson>>;
+
+fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Option<&str>) -> ConfigurationAnswer {
+    let website = stored.filter(|_| kind.name == WEBSITE.name);
+    Ok(SortedJson(ConfigurationJson {
+        status: Success::Success,
+        configuration: stored.map(|stored| kind.json_of(stored)).transpose()?,
+        url: website.and_then(|_| app.website_hosts.url(&bucket.name, &app.s3_advertise)),
+        public: app.backend.has_public_policy(bucket),
+    }))
+}
+
+/// Get a configuration of a bucket
+#[utoipa::path(
+    get, path = "/v1/buckets/{bucket}/configurations/{kind}", operation_id = "bucket_configuration", tag = "buckets",
+    params(InBucket, OfKind),
+    responses(
+        (status = 200, description = "The configuration, if any", body = ConfigurationJson),
+        BadRequest, NoSuchBucket, ReadFaults,
+    )
+)]
+pub(super) async fn read(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    Path(kind): Path<OfKind>,
+) -> ConfigurationAnswer {
+    let kind = kind.find()?;
+    let wanted = WantedAction::on_bucket(kind.get_action);
+    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let stored = app.backend.configuration_document(&bucket, kind).await?;
+    answer(&app, &bucket, kind, stored.as_deref())
+}
+
+/// Replace a configuration of a bucket
+///
+/// Takes two seconds. It then holds on every node and gateway. It makes no object public.
+#[utoipa::path(
+    put, path = "/v1/buckets/{bucket}/configurations/{kind}", operation_id = "replace_bucket_configuration",
+    tag = "buckets", params(InBucket, OfKind),
+    request_body(
+        content = NewConfiguration, example = json!({"configuration": {"IndexDocument": {"Suffix": "index.html"}}})
+    ),
+    responses(
+        (status = 200, description = "Replaced", body = ConfigurationJson),
+        BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
+    )
+)]
+pub(super) async fn replace(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    Path(kind): Path<OfKind>,
+    body: Body,
+) -> ConfigurationAnswer {
+    let (kind, new) = (kind.find()?, document::<NewConfiguration>(body).await?);
+    let wanted = WantedAction::on_bucket(kind.put_action);
+    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let stored = match new.configuration {
+        Value::String(text) => kind.document_of(&text)?,
+        value => kind.document_of(&value.to_string())?,
+    };
+    app.backend.set_configuration(&bucket, kind, Some(&stored)).await?;
+    answer(&app, &bucket, kind, Some(&stored))
+}
+
+/// Remove a configuration of a bucket
+#[utoipa::path(
+    delete, path = "/v1/buckets/{bucket}/configurations/{kind}", operation_id = "remove_bucket_configuration",
+    tag = "buckets", params(InBucket, OfKind),
+    responses(
+        (status = 200, description = "The bucket has no such configuration now", body = ConfigurationJson),
+        BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
+    )
+)]
+pub(super) async fn remove(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    Path(kind): Path<OfKind>,
+) -> ConfigurationAnswer {
+    let kind = kind.find()?;
+    let wanted = WantedAction::on_bucket(kind.delete_action);
+    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    app.backend.set_configuration(&bucket, kind, None).await?;
+    answer(&app, &bucket, kind, None)
+}

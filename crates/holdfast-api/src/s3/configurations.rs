@@ -1,0 +1,40 @@
+//! Reads and changes the configurations of a bucket, and finds the CORS rules for a request.
+
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::configuration::{ConfigurationKind, ConfigurationOperation};
+use holdfast_s3::cors::CorsRules;
+use holdfast_s3::error::S3Result;
+use holdfast_s3::response::{S3Response, empty};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+
+use super::S3App;
+
+impl S3App {
+    pub(super) async fn configure(
+        &self,
+        bucket: &Bucket,
+        kind: &ConfigurationKind,
+        operation: ConfigurationOperation,
+    ) -> S3Result<S3Response> {
+        let (document, status) = match operation {
+            ConfigurationOperation::Get => {
+                let stored = self.backend.configuration_document(bucket, kind).await?;
+                return kind.response(&bucket.name, stored.as_deref());
+            }
+            ConfigurationOperation::Put(document) => (Some(document), StatusCode::OK),
+            ConfigurationOperation::Delete => (None, StatusCode::NO_CONTENT),
+        };
+        self.backend
+            .set_configuration(bucket, kind, document.as_deref())
+            .await?;
+        Ok(empty(status))
+    }
+
+    /// Runs before the request is parsed, so that a page can read every error, too.
+    pub(super) async fn cors_headers(&self, head: &Parts, website: Option<&str>) -> S3Result<HeaderMap> {
+        let bucket = website.map_or_else(|| self.endpoint.bucket_of(head), str::to_owned);
+        let rules = self.backend.configuration::<CorsRules>(&bucket).await?;
+        rules.unwrap_or_default().response_headers(head)
+    }
+}

@@ -1,0 +1,106 @@
+//! Serves a bucket as a website.
+//!
+//! **Invariant**: every object is read as an unsigned GetObject, also an index or an error page. So a
+//! website shows nothing that S3 would refuse to a stranger.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use holdfast_core::bucket::Bucket;
+use holdfast_s3::error::ErrorCode::{AccessDenied, KeyTooLongError, NoSuchKey};
+use holdfast_s3::error::{S3Error, S3Result};
+use holdfast_s3::names::check_key;
+use holdfast_s3::operation::objects::ReadOptions;
+use holdfast_s3::website::{self, PageRequest, WEBSITE, Website};
+use http::request::Parts;
+use http::{HeaderMap, Response};
+
+use super::{S3App, dispatch};
+use crate::operations::{Backend, Caller, FoundObject, RequestSource, WantedAction};
+
+impl S3App {
+    pub(super) async fn serve_website(
+        &self,
+        bucket: &str,
+        head: &Parts,
+        source: RequestSource,
+    ) -> S3Result<Response<Body>> {
+        let request = PageRequest::parse(head, &self.endpoint)?;
+        let site = self.backend.configuration::<Website>(bucket).await?;
+        let site = site.ok_or_else(|| WEBSITE.missing_in(bucket))?;
+        if let Some(redirect) = site.route(&request, None) {
+            return Ok(redirect.map(Body::from));
+        }
+        let visitor = SiteVisitor {
+            backend: &self.backend,
+            bucket,
+            caller: Caller {
+                source,
+                ..Caller::default()
+            },
+        };
+        let mut error = match visitor
+            .read(&site.key_of(&request), ReadOptions::of(&head.method, &head.headers))
+            .await
+        {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        if let Some(index) = site.folder_index(&request).filter(|_| is_no_page(&error)) {
+            match visitor.find(&index, false).await {
+                Ok(_) => return Ok(request.redirect_to_folder().map(Body::from)),
+                Err(other) if is_no_page(&other) => {}
+                // Caches would keep a 404 for a folder that may exist.
+                Err(other) => error = other,
+            }
+        }
+        if let Some(redirect) = site.route(&request, Some(error.code.status())) {
+            return Ok(redirect.map(Body::from));
+        }
+        let Some(key) = site.error_key().filter(|_| is_no_page(&error)) else {
+            return Err(error);
+        };
+        // The visitor's range and conditions were meant for another object.
+        match visitor
+            .read(key, ReadOptions::of(&head.method, &HeaderMap::new()))
+            .await
+        {
+            Ok(mut page) if page.status().is_success() => {
+                website::mark_as_error(&mut page, &error);
+                Ok(page)
+            }
+            Ok(redirect) => Ok(redirect),
+            Err(other) => Err(error.with("ErrorDocument", other.code.name())),
+        }
+    }
+}
+
+const fn is_no_page(error: &S3Error) -> bool {
+    matches!(error.code, NoSuchKey | AccessDenied | KeyTooLongError)
+}
+
+struct SiteVisitor<'a> {
+    backend: &'a Backend,
+    bucket: &'a str,
+    caller: Caller,
+}
+
+impl SiteVisitor<'_> {
+    async fn find(&self, key: &str, with_body: bool) -> S3Result<(Arc<Bucket>, FoundObject)> {
+        check_key(key)?;
+        let opened = self
+            .backend
+            .open_object(&self.caller, self.bucket, WantedAction::get(key))
+            .await?;
+        let found = opened.object().get(dispatch::wanted(with_body)).await?;
+        Ok((opened.bucket, found))
+    }
+
+    async fn read(&self, key: &str, options: ReadOptions) -> S3Result<Response<Body>> {
+        let (bucket, found) = self.find(key, options.with_body).await?;
+        match website::object_redirect(&found.version.content.headers) {
+            Some(redirect) => Ok(redirect.map(Body::from)),
+            None => dispatch::send(self.backend.object(&bucket, key), &found, options).await,
+        }
+    }
+}

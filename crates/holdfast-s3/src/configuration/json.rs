@@ -1,0 +1,85 @@
+//! Converts a configuration between S3's XML and the JSON of the aws cli.
+
+use serde_json::{Map, Value};
+
+use crate::error::S3Result;
+use crate::xml::{Element, malformed};
+
+/// Where the JSON differs from the XML. A list has its own name, and the name of its elements.
+#[derive(Debug)]
+pub(crate) struct JsonForm {
+    /// In XML, the elements of these lists stand directly in the parent.
+    pub(crate) flat_lists: &'static [(&'static str, &'static str)],
+    pub(crate) wrapped_lists: &'static [(&'static str, &'static str)],
+    pub(crate) numbers: &'static [&'static str],
+}
+
+impl JsonForm {
+    /// AWS's web console shows only the outermost list, which is the first of the flat ones.
+    pub(super) fn read_root(&self, root: &str, value: Value) -> S3Result<Element> {
+        match self.flat_lists.first() {
+            Some((list, _)) if value.is_array() => self.read(root, &Value::from_iter([(*list, value)])),
+            _ => self.read(root, &value),
+        }
+    }
+
+    fn read(&self, name: &str, value: &Value) -> S3Result<Element> {
+        let mut element = Element {
+            name: name.to_owned(),
+            ..Element::default()
+        };
+        match value {
+            Value::String(text) => element.text.clone_from(text),
+            Value::Number(_) | Value::Bool(_) => element.text = value.to_string(),
+            Value::Object(fields) => {
+                for (field, value) in fields {
+                    match item_name(self.flat_lists, field) {
+                        Some(item) => element.children.extend(self.read_list(field, item, value)?),
+                        None => element.children.push(self.read(field, value)?),
+                    }
+                }
+            }
+            Value::Array(_) => {
+                let item = item_name(self.wrapped_lists, name);
+                let item = item.ok_or_else(|| malformed(format!("there is no list {name}")))?;
+                element.children = self.read_list(name, item, value)?;
+            }
+            Value::Null => return Err(malformed(format!("{name} must not be null"))),
+        }
+        Ok(element)
+    }
+
+    fn read_list(&self, list: &str, item: &str, value: &Value) -> S3Result<Vec<Element>> {
+        let values = value
+            .as_array()
+            .ok_or_else(|| malformed(format!("{list} must be a list")))?;
+        values.iter().map(|value| self.read(item, value)).collect()
+    }
+
+    pub(super) fn write(&self, element: &Element) -> Value {
+        if item_name(self.wrapped_lists, &element.name).is_some() {
+            return element.children.iter().map(|child| self.write(child)).collect();
+        }
+        if element.children.is_empty() {
+            return match element.text.trim().parse::<u64>() {
+                Ok(number) if self.numbers.contains(&element.name.as_str()) => number.into(),
+                _ => element.text.as_str().into(),
+            };
+        }
+        let mut fields = Map::new();
+        for child in &element.children {
+            if let Some((list, _)) = self.flat_lists.iter().find(|(_, item)| *item == child.name)
+                && let Value::Array(values) = fields.entry(*list).or_insert(Value::Array(Vec::new()))
+            {
+                values.push(self.write(child));
+            } else {
+                fields.insert(child.name.clone(), self.write(child));
+            }
+        }
+        fields.into()
+    }
+}
+
+fn item_name(lists: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    lists.iter().find(|(list, _)| *list == name).map(|(_, item)| *item)
+}

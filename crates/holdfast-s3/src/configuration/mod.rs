@@ -1,0 +1,134 @@
+//! The XML documents that configure a bucket, such as its CORS rules.
+//!
+//! A new kind needs a parser, a [`ConfigurationKind`] in [`KINDS`], and three rows in the table of
+//! operations. Storing, caching, JSON and REST are the same for all kinds.
+
+mod json;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use http::header::CONTENT_TYPE;
+use serde_json::Value;
+
+use crate::error::{ErrorCode, S3Error, S3Result};
+use crate::limits::CONFIGURATION_BYTES_MAX;
+use crate::operation::S3Operation;
+use crate::response::S3Response;
+use crate::xml::{self, Element, XmlWriter};
+use crate::{cors, headers, website};
+pub(crate) use json::JsonForm;
+
+pub const KINDS: [&ConfigurationKind; 2] = [cors::CORS, website::WEBSITE];
+
+/// The parsed form of one kind of configuration.
+pub trait BucketConfiguration: Any + Send + Sync {
+    const KIND: &'static ConfigurationKind;
+}
+
+/// A [`BucketConfiguration`] of any kind.
+pub type AnyConfiguration = Arc<dyn Any + Send + Sync>;
+
+#[derive(Debug)]
+pub struct ConfigurationKind {
+    /// S3's sub-resource. It also names the stored setting and the REST route.
+    pub name: &'static str,
+    pub get_action: &'static str,
+    pub put_action: &'static str,
+    pub delete_action: &'static str,
+    pub(crate) title: &'static str,
+    pub(crate) missing: ErrorCode,
+    pub(crate) root: &'static str,
+    pub(crate) json: JsonForm,
+    /// Must refuse every element that it does not know.
+    pub(crate) parser: fn(Element) -> S3Result<AnyConfiguration>,
+}
+
+#[derive(Debug)]
+pub enum ConfigurationOperation {
+    Get,
+    /// A valid document, as it is stored.
+    Put(String),
+    Delete,
+}
+
+impl ConfigurationKind {
+    pub(crate) const fn get(&'static self) -> S3Result<S3Operation> {
+        Ok(S3Operation::Configuration(self, ConfigurationOperation::Get))
+    }
+
+    pub(crate) fn put(&'static self, document: &[u8]) -> S3Result<S3Operation> {
+        let stored = self.validate(xml::parse(document, self.root)?)?;
+        Ok(S3Operation::Configuration(self, ConfigurationOperation::Put(stored)))
+    }
+
+    pub(crate) const fn delete(&'static self) -> S3Result<S3Operation> {
+        Ok(S3Operation::Configuration(self, ConfigurationOperation::Delete))
+    }
+
+    /// The document to store for a text in S3's XML, or in the JSON of the aws cli.
+    pub fn document_of(&self, text: &str) -> S3Result<String> {
+        let text = text.trim_start_matches('\u{FEFF}').trim();
+        if text.starts_with('<') {
+            return self.validate(xml::parse(text.as_bytes(), self.root)?);
+        }
+        let value = serde_json::from_str(text).map_err(xml::malformed);
+        let stored = value.and_then(|value| self.validate(self.json.read_root(self.root, value)?));
+        stored.map_err(|mut error| {
+            error.message = error.message.replacen("The XML", "The JSON", 1);
+            error
+        })
+    }
+
+    /// Returns the document without comments and indentation.
+    fn validate(&self, root: Element) -> S3Result<String> {
+        if !is_printable(&root) {
+            return Err(xml::malformed("a value has a control character"));
+        }
+        let document = XmlWriter::document(self.root, |xml| write_content(xml, &root));
+        if document.len() > CONFIGURATION_BYTES_MAX {
+            return Err(ErrorCode::MaxMessageLengthExceeded.because(format!(
+                "As XML without indentation, the {} has more than {CONFIGURATION_BYTES_MAX} bytes. Use fewer rules.",
+                self.title
+            )));
+        }
+        (self.parser)(root)?;
+        Ok(String::from_utf8_lossy(&document).into_owned())
+    }
+
+    pub fn parse(&self, stored: &str) -> S3Result<AnyConfiguration> {
+        (self.parser)(xml::parse(stored.as_bytes(), self.root)?)
+    }
+
+    /// A stored document as the aws cli prints it.
+    pub fn json_of(&self, stored: &str) -> S3Result<Value> {
+        Ok(self.json.write(&xml::parse(stored.as_bytes(), self.root)?))
+    }
+
+    /// S3's answer to a read.
+    pub fn response(&self, bucket: &str, stored: Option<&str>) -> S3Result<S3Response> {
+        let mut response = S3Response::new(stored.ok_or_else(|| self.missing_in(bucket))?.to_owned().into());
+        headers::set(response.headers_mut(), CONTENT_TYPE, "application/xml");
+        Ok(response)
+    }
+
+    pub fn missing_in(&self, bucket: &str) -> S3Error {
+        let error = self.missing.because(format!("The bucket has no {}.", self.title));
+        error.with("BucketName", bucket)
+    }
+}
+
+/// XML 1.0 cannot hold other text, so the stored document would differ from the validated one.
+fn is_printable(element: &Element) -> bool {
+    let is_allowed = |c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..);
+    element.text.chars().all(is_allowed) && element.children.iter().all(is_printable)
+}
+
+fn write_content(xml: &mut XmlWriter, element: &Element) {
+    if element.children.is_empty() {
+        xml.characters(&element.text);
+    }
+    for child in &element.children {
+        xml.element(&child.name, |xml| write_content(xml, child));
+    }
+}

@@ -1,0 +1,84 @@
+//! A configuration that is accepted can be read again in both forms, and its rules keep their limits
+//! for any request.
+
+use holdfast_s3::configuration::BucketConfiguration;
+use holdfast_s3::cors::CorsRules;
+use holdfast_s3::website::{self, PageRequest, Website};
+
+use super::assert_well_formed;
+use super::mutate::{Mutator, run};
+use crate::reader::{endpoint, head};
+
+const CORS: &str = r#"[{"AllowedOrigins": ["https://*.example.org"], "AllowedMethods": ["PUT"],
+    "AllowedHeaders": ["x-amz-*"], "ExposeHeaders": ["ETag"], "MaxAgeSeconds": 5, "ID": "uploads of the shop"}]"#;
+const WEBSITE: &str = r#"{"IndexDocument": {"Suffix": "index.html"}, "ErrorDocument": {"Key": "the error page"},
+    "RoutingRules": [{"Condition": {"KeyPrefixEquals": "old"}, "Redirect": {"ReplaceKeyPrefixWith": "", "HttpRedirectCode": "307"}}]}"#;
+
+fn survives_storing<T: BucketConfiguration>(random: &mut Mutator, json: &str) -> bool {
+    let (kind, xml) = (T::KIND, T::KIND.document_of(json).unwrap());
+    let text = random.pick(&[json, &xml]);
+    let Ok(stored) = kind.document_of(&String::from_utf8_lossy(&random.change(text))) else {
+        return false;
+    };
+    assert_well_formed(&kind.response("box", Some(&stored)).unwrap());
+    assert!(kind.parse(&stored).unwrap().is::<T>());
+    let shown = kind.json_of(&stored).unwrap();
+    assert_eq!(
+        kind.json_of(&kind.document_of(&shown.to_string()).unwrap()).unwrap(),
+        shown
+    );
+    true
+}
+
+fn parsed<T: BucketConfiguration>(json: &str) -> std::sync::Arc<T> {
+    T::KIND
+        .parse(&T::KIND.document_of(json).unwrap())
+        .unwrap()
+        .downcast()
+        .unwrap()
+}
+
+#[test]
+fn configurations() {
+    run(|random| random.pick(&[documents as fn(&mut Mutator) -> bool, preflight, page])(random));
+}
+
+fn documents(random: &mut Mutator) -> bool {
+    survives_storing::<CorsRules>(random, CORS) | survives_storing::<Website>(random, WEBSITE)
+}
+
+fn preflight(random: &mut Mutator) -> bool {
+    let request = "OPTIONS /box\norigin:https://shop.example.org\naccess-control-request-method:PUT\n\
+        access-control-request-headers:x-amz-date, X-Amz-Meta-A";
+    let allowed = head(random.change(request)).map(|head| parsed::<CorsRules>(CORS).response_headers(&head));
+    let Some(Ok(headers)) = allowed else { return false };
+    let origin = headers["access-control-allow-origin"].as_bytes();
+    assert!(origin.starts_with(b"https://") && origin.ends_with(b".example.org"));
+    true
+}
+
+fn page(random: &mut Mutator) -> bool {
+    let target = random.change("old/a%20b/%3Cs%3E?c=d");
+    let Some(head) = head([b"GET /", &target[..], b"\nhost:site"].concat()) else {
+        return false;
+    };
+    let Ok(request) = PageRequest::parse(&head, &endpoint()) else {
+        return false;
+    };
+    let site = parsed::<Website>(WEBSITE);
+    if let Some(redirect) = site.route(&request, None) {
+        assert!(
+            redirect.headers()["location"]
+                .to_str()
+                .unwrap()
+                .starts_with("http://site/")
+        );
+    }
+    if site.folder_index(&request).is_some() {
+        let redirect = request.redirect_to_folder();
+        assert!(!matches!(redirect.headers()["location"].as_bytes()[1], b'/' | b'\\'));
+    }
+    let page = website::error_page(&Website::KIND.missing_in(&site.key_of(&request)), "0");
+    assert!(!str::from_utf8(page.body()).unwrap().contains("<s>"));
+    true
+}
