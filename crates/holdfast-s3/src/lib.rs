@@ -16,9 +16,12 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acl;
 pub mod aws_chunked;
 pub mod body;
 pub mod checksum;
+pub mod configuration;
+pub mod cors;
 pub mod digests;
 pub mod error;
 pub mod form;
@@ -37,5 +40,6 @@ pub mod signature;
 pub mod table;
 pub mod time;
 pub mod url;
+pub mod website;
 pub mod write_conditions;
 mod xml;

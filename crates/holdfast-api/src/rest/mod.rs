@@ -8,6 +8,7 @@
 //! from the same list, so they cannot disagree.
 
 mod authentication;
+mod bucket_configuration;
 mod bucket_policy;
 mod buckets;
 mod chord;
@@ -30,11 +31,13 @@ mod object;
 mod object_json;
 mod openapi;
 mod orphans;
+mod ownership;
 mod problem_responses;
 mod query;
 mod repair;
 mod secrets;
 mod share;
+mod shared_keys;
 mod stats;
 mod stream;
 mod transfers;
@@ -51,6 +54,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_s3::signature::SignedPayload;
+use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -103,6 +107,8 @@ pub(crate) struct RestState {
     backend: Arc<Backend>,
     root_key_id: Option<String>,
     region: String,
+    s3_advertise: String,
+    website_hosts: WebsiteHosts,
     watch: ClusterWatch,
     orphans: metrics::OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
@@ -117,6 +123,8 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            s3_advertise: config.s3_advertise.clone(),
+            website_hosts: config.website_hosts.clone(),
             orphans: metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
@@ -297,6 +305,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             bucket_policy::replace,
             bucket_policy::remove
         ))
+        .routes(routes!(ownership::read, ownership::change))
         .routes(routes!(list::list, upload::post_form))
         .routes(routes!(
             object::read,
@@ -304,6 +313,11 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             upload::put,
             upload::post,
             object::delete
+        ))
+        .routes(routes!(
+            bucket_configuration::read,
+            bucket_configuration::replace,
+            bucket_configuration::remove
         ))
         .routes(routes!(meta::read))
         .routes(routes!(orphans::count))
@@ -334,6 +348,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
+        .routes(routes!(keys::replace_user, keys::remove_user))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))

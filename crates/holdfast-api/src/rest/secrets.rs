@@ -1,11 +1,12 @@
 //! Lists and replaces the secrets of the cluster (docs/secrets.md).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::client::secrets::{ADMIN_TOKEN, ROOT_KEY, TOKEN_KEY};
+use holdfast_node::client::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY, TOKEN_KEY};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -15,18 +16,23 @@ use super::buckets::document;
 use super::json::{SortedJson, Success, time};
 use super::keys::{edit_key, new_secret};
 use super::problem_responses::{BadRequest, NoSuchKey, NotThisNode, ReadFaults, WriteFaults};
-use super::{App, By};
+use super::{App, By, shared_keys};
 use crate::authentication::{key_secret_name, revocation};
 use crate::link_keys::SHARE_LINKS;
 use crate::problem::{ApiResult, Problem};
 use crate::tickets::LONG_REQUESTS;
 
+const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
+
 /// Each secret of the cluster, and what it is for.
 const SECRETS: &[(&str, &str)] = &[
     (ROOT_KEY, "the secret of the root access key"),
     (ADMIN_TOKEN, "operates the cluster over REST and gRPC"),
+    (GATEWAY_TOKEN, "admits gateways"),
     (SHARE_LINKS, "signs share links"),
     (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
+    (CLUSTER_SECRET, "seals gossip and context tokens"),
+    (CERTIFICATES, "the authority, and the keys of nodes and gateways"),
 ];
 
 /// The secret in a path.
@@ -45,6 +51,9 @@ pub(super) struct NewSecret {
     /// The new value of the root key, the admin token or an access key. Default: a random one
     #[schema(pattern = "^[!-~]{16,128}$")]
     value: Option<String>,
+    /// For `gateway-token`: seconds for which the old token and its gateways go on working
+    #[schema(maximum = 604800)]
+    keep_old_s: Option<u64>,
 }
 
 /// A secret without its value
@@ -56,6 +65,8 @@ struct SecretSummary {
     /// When it was last replaced. Null: never
     #[schema(format = DateTime)]
     replaced: Option<String>,
+    /// The step of a replacement that is under way
+    progress: Option<String>,
 }
 
 /// The secrets of the cluster, and the access keys whose secret was replaced
@@ -85,18 +96,27 @@ pub(super) struct SecretReplaced {
 )]
 pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretList>> {
     caller.require_operator()?;
-    app.backend.require_node("secrets")?;
+    let node = app.backend.require_node("secrets")?.running();
+    let keyring = node.map(|node| node.keyring().borrow().clone());
     let replaced = BTreeMap::from_iter(app.backend.client.replacements().await?);
-    let of_cluster = SECRETS.iter().map(|&(name, about)| SecretSummary {
-        name: name.to_owned(),
-        about: about.to_owned(),
-        replaced: replaced.get(name).copied().map(time),
+    let of_cluster = SECRETS.iter().map(|&(name, about)| {
+        let (replaced_ms, progress) = match keyring.as_ref().zip(shared_keys::named(name)) {
+            Some((keyring, key)) => (keyring.replaced_ms(key), shared_keys::progress(keyring, key)),
+            None => (replaced.get(name).copied(), None),
+        };
+        SecretSummary {
+            name: name.to_owned(),
+            about: about.to_owned(),
+            replaced: replaced_ms.map(time),
+            progress: progress.map(str::to_owned),
+        }
     });
     let registry = app.backend.client.registry();
     let of_keys = registry.access_keys().filter_map(|key| {
         Some(SecretSummary {
             replaced: Some(time(*replaced.get(&key_secret_name(&key.id))?)),
             name: key.id.clone(),
+            progress: None,
             about: format!("the secret of the access key {}", key.name),
         })
     });
@@ -154,6 +174,13 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
         name
     };
     let (client, secret) = (&app.backend.client, chosen_or_drawn(name, new.value)?);
+    let keep_old_s = new.keep_old_s.unwrap_or(0);
+    if keep_old_s > KEEP_OLD_S_MAX || (keep_old_s > 0 && name != GATEWAY_TOKEN) {
+        return Err(Problem::bad_request(
+            "only the gateway token can be kept after its replacement, and for seven days at most",
+            "ask for a shorter time, or for none",
+        ));
+    }
     let mut access_key_id = None;
     let value = match name {
         ROOT_KEY => {
@@ -165,8 +192,19 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
             client.replace_admin_token(&secret).await.map_err(unfinished)?;
             Some(secret)
         }
+        GATEWAY_TOKEN => {
+            let node = app.backend.require_node("secrets")?.running();
+            let node = node.ok_or_else(|| Problem::not_implemented("a gateway token on a node without a network"))?;
+            let token = node.replace_gateway_token(Duration::from_secs(keep_old_s)).await;
+            Some(token.map_err(unfinished)?.to_string())
+        }
         SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
         TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,
+        _ if let Some(key) = shared_keys::named(name) => {
+            let node = app.backend.require_node("secrets")?.running();
+            let node = node.ok_or_else(|| Problem::not_implemented("shared keys on a node without a network"))?;
+            shared_keys::replace(node, key).await.map(|()| None)?
+        }
         id => {
             let key = edit_key(client, id, |key| key.secret.clone_from(&secret)).await?;
             access_key_id = Some(key.ok_or_else(|| no_such_secret(id))?.id);

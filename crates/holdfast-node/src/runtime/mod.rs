@@ -15,10 +15,14 @@ mod datagram;
 mod direct_transfers;
 mod driver;
 mod events;
+mod gateway_messages;
+mod gateway_token;
+mod key_rotation;
 mod layouts;
 mod local_chunks;
 mod member_search;
 mod membership;
+mod node_certificate;
 mod requests;
 mod shutdown;
 mod start_error;
@@ -27,6 +31,7 @@ mod timer;
 pub use cluster_spec::{ClusterSpec, MemberAddresses, RootKey};
 pub use config::{BODY_BYTES_MAX, GcSettings, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason};
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
+pub use key_rotation::RotationError;
 pub use member_search::NoMajority;
 pub use shutdown::StopError;
 pub use start_error::StartError;
@@ -49,10 +54,9 @@ use holdfast_core::request::Answer;
 use holdfast_core::storage::Storage;
 use holdfast_store::Engine;
 use tokio::net::TcpListener;
-use tokio::sync::{broadcast, oneshot, watch};
+use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 
-use crate::client::{ClusterClient, ClusterClientConfig, context_key};
-use crate::gateway::GatewayAdmission;
+use crate::client::{ClusterClient, ClusterClientConfig, WeakClusterClient, context_key};
 use crate::gossip::GossipSocket;
 use crate::identity::{NodeIdentity, StoreHistory, record_store_history, store_history};
 use crate::peer::{self, PeerConnections, UnauthenticatedHandler};
@@ -78,6 +82,8 @@ struct Inner {
     /// The same store, for reads of chunks that need no lock.
     chunks: Engine,
     peers: OnceLock<PeerConnections>,
+    client: OnceLock<WeakClusterClient>,
+    gateway_tasks: Arc<Semaphore>,
     gossip_socket: OnceLock<GossipSocket>,
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
     disk_reported_us: AtomicU64,
@@ -96,6 +102,7 @@ struct Inner {
     cluster: ClusterSpec,
     address_book: Arc<AddressBook>,
     identity: NodeIdentity,
+    keys: Arc<key_rotation::NodeKeys>,
     timer: timer::WakeupTimer,
     started: Instant,
     /// Members to which messages were dropped because their queue was full. This node compares its
@@ -124,6 +131,7 @@ impl RunningNode {
         let (me, now_ms) = (config.identity.node, driver::wall_ms());
         let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses, now_ms);
         let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
+        let keys = key_rotation::NodeKeys::load(config.data.clone(), &config.identity)?;
         let completions = Arc::new(driver::StoreEvents::default());
         let directory = config.data.join("store");
         let had = store_history(&config.data).map_err(StartError::Identity)?;
@@ -164,6 +172,8 @@ impl RunningNode {
             chunks: engine.clone(),
             core: Mutex::new(Core { node, engine }),
             peers: OnceLock::new(),
+            client: OnceLock::new(),
+            gateway_tasks: Arc::new(Semaphore::new(gateway_messages::GATEWAY_TASKS_MAX)),
             gossip_socket: OnceLock::new(),
             disk_reported_us: AtomicU64::new(0),
             waiting: Mutex::new(HashMap::new()),
@@ -173,6 +183,7 @@ impl RunningNode {
             cluster,
             address_book,
             identity: config.identity,
+            keys,
             timer: timer::WakeupTimer::default(),
             started: Instant::now(),
             members_behind: Mutex::new(Vec::new()),
@@ -189,7 +200,6 @@ impl RunningNode {
         let address = address.map_err(StartError::NodePort)?;
         inner.gossip(address)?;
         tokio::spawn(timer::run(Arc::downgrade(&inner)));
-        inner.connect(actor, boot, listener, config.registration_handler)?;
         let client = ClusterClient::new(
             inner.clone(),
             ClusterClientConfig {
@@ -199,7 +209,12 @@ impl RunningNode {
                 commit_within_ms: config.gc.commit_within_ms,
             },
         );
-        Ok(Self { inner, client })
+        let _ = inner.client.set(WeakClusterClient::of(&client));
+        client.set_second_context_key(inner.keys.keyring().used().second_context_key());
+        inner.connect(actor, boot, listener, config.registration_handler);
+        let node = Self { inner, client };
+        tokio::spawn(key_rotation::resume(Arc::downgrade(&node.inner), node.keyring()));
+        Ok(node)
     }
 
     /// The client through which front ends send requests to the cluster.
@@ -278,29 +293,28 @@ impl Inner {
         boot: u64,
         listener: Arc<TcpListener>,
         registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
-    ) -> Result<(), StartError> {
+    ) {
         let config = peer::PeerConfig {
             credentials: self.identity.credentials(),
             actor,
             boot,
-            format_levels: (1, 1),
+            format_levels: (1, holdfast_core::wire::FORMAT_LEVEL),
             members: peer_addresses(&self.address_book.peers()),
             limits: peer::PeerLimits::default(),
             registration_handler,
-            gateway_handler: Some(self.admission()),
+            gateway_handler: Some(gateway_token::admission(Arc::downgrade(self))),
         };
         let receiver = Arc::new(driver::PeerEvents::new(self));
-        let peers = PeerConnections::start(config, listener, receiver).map_err(StartError::Credentials)?;
+        let keys = key_rotation::RotatingKeys(Arc::downgrade(self), self.keys.clone());
+        let peers = PeerConnections::start_with(config, listener, receiver, Box::new(keys));
         let _ = self.peers.set(peers);
         self.sync_moves();
-        Ok(())
     }
 
-    /// Every member admits gateways.
-    fn admission(&self) -> Arc<dyn UnauthenticatedHandler> {
-        let address_book = Arc::clone(&self.address_book);
-        let nodes = Box::new(move || address_book.peers().into_iter().collect());
-        GatewayAdmission::new(self.identity.clone(), self.cluster.root.clone(), nodes)
+    /// `None`: the node was dropped.
+    fn running(self: &Arc<Self>) -> Option<RunningNode> {
+        let (inner, client) = (self.clone(), self.client.get()?.upgrade()?);
+        Some(RunningNode { inner, client })
     }
 
     fn lock_core(&self) -> std::sync::MutexGuard<'_, Core> {

@@ -8,7 +8,9 @@ use rusty_s3::Method;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
+use crate::client::bucket_cors::{self, BucketCorsArgs};
 use crate::client::bucket_policy::{self, BucketPolicyArgs};
+use crate::client::bucket_website::{self, BucketWebsiteArgs};
 use crate::client::connection::{RestArgs, S3Args};
 use crate::client::orphans::{self, OrphansArgs};
 use crate::client::print::Printer;
@@ -17,6 +19,7 @@ use crate::client::rest::{RestClient, number, text};
 use crate::client::s3::{S3Client, S3Request};
 use crate::client::s3_response::not_strict;
 use crate::client::uri::HfUri;
+use crate::client::users::{self, BucketOwnerArgs};
 use crate::failure::{Changes, Failure};
 
 const MODE_HEADER: &str = "x-holdfast-mode";
@@ -53,7 +56,7 @@ pub struct RbArgs {
     pub s3: S3Args,
 }
 
-/// Show details of a bucket
+/// Show or change a bucket: its policy, website and CORS rules
 #[derive(Subcommand, Debug)]
 pub enum BucketCommand {
     /// Show the number of objects, their size, and the settings of a bucket
@@ -64,6 +67,9 @@ pub enum BucketCommand {
         rest: RestArgs,
     },
     Policy(BucketPolicyArgs),
+    Owner(BucketOwnerArgs),
+    Website(BucketWebsiteArgs),
+    Cors(BucketCorsArgs),
     Orphans(OrphansArgs),
 }
 
@@ -145,6 +151,9 @@ pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     match command {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
         BucketCommand::Policy(args) => bucket_policy::run(args, json).await,
+        BucketCommand::Owner(args) => users::bucket_owner(args, json).await,
+        BucketCommand::Website(args) => bucket_website::run(args, json).await,
+        BucketCommand::Cors(args) => bucket_cors::run(args, json).await,
         BucketCommand::Orphans(args) => orphans::run(args, json).await,
     }
 }
@@ -161,11 +170,12 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     out.line(format!("objects  {}", number(&answer, "objects")), || json!(null))?;
     let bytes = number(&answer, "bytes");
     out.line(format!("bytes    {bytes} ({})", show_bytes(bytes)), || json!(null))?;
-    for name in ["owner", "created", "conflict", "mode"] {
+    for name in ["owner", "user", "created", "conflict", "mode"] {
         if let Some(value) = text(&answer, name) {
             out.line(format!("{name:8} {value}"), || json!(null))?;
         }
     }
+    out.line(format!("acls     {}", users::acls_in_words(&answer)), || json!(null))?;
     if answer["public"] == true {
         out.line("public   yes", || json!(null))?;
     }

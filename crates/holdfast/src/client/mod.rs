@@ -5,9 +5,13 @@
 //! standard error.
 
 pub mod admin_signature;
+pub mod authority;
 pub mod body_upload;
 pub mod bucket;
+mod bucket_configuration;
+mod bucket_cors;
 pub mod bucket_policy;
+mod bucket_website;
 pub mod cluster;
 pub mod conditions;
 pub mod connect_error;
@@ -43,3 +47,4 @@ pub mod sync;
 pub mod transfer;
 pub mod upload;
 pub mod uri;
+mod users;

@@ -7,6 +7,7 @@
 mod bootstrap;
 mod environment;
 mod file;
+pub mod host_names;
 mod minio;
 mod resolve;
 mod secret_files;
@@ -24,10 +25,11 @@ use holdfast_api::serve::TlsFiles;
 use holdfast_core::bucket::AccessKey;
 use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
+use holdfast_s3::website::WebsiteHosts;
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
-pub use resolve::{NODE_PORT, resolve};
+pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 
 use crate::failure::Failure;
@@ -66,8 +68,12 @@ pub struct ServerConfig {
     pub region: String,
     /// Domains below which buckets are host names.
     pub base_domains: Vec<String>,
+    /// Host names under which the S3 port serves websites.
+    pub website_hosts: WebsiteHosts,
     /// `None`: the S3 and REST ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// Whether the node writes the files of `tls` itself.
+    pub tls_auto: bool,
     /// `None`: accepted, with a warning.
     pub secrets_without_tls: Option<bool>,
     /// `None`: the cluster's own.

@@ -10,6 +10,7 @@ use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 use holdfast_s3::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
+use crate::config::host_names::{base_domains, website_hosts};
 use crate::config::{LogFormat, NodeSettings, ServerConfig, slips};
 use crate::failure::Failure;
 
@@ -65,8 +66,10 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         rest_bind,
         node_bind,
         region: settings.region.clone().unwrap_or_else(|| "us-east-1".to_owned()),
-        base_domains: base_domains(settings.base_domains.clone().unwrap_or_default())?,
+        base_domains: base_domains(&settings)?,
+        website_hosts: website_hosts(&settings)?,
         tls,
+        tls_auto: settings.tls_auto == Some(true),
         secrets_without_tls: settings.secrets_without_tls,
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
@@ -108,8 +111,24 @@ fn upkeep(settings: &NodeSettings) -> RepairIntervals {
     }
 }
 
+/// With `--tls-auto`, the file in the data directory that holds certificate and key.
+pub const AUTO_TLS_FILE: &str = "identity/tls.pem";
+/// With `--tls-auto`, the file in the data directory that clients trust.
+pub const AUTHORITY_FILE: &str = "identity/ca.pem";
+
 fn tls(settings: &NodeSettings) -> Result<Option<TlsFiles>, Failure> {
     match (settings.tls_cert.clone(), settings.tls_key.clone()) {
+        (None, None) if settings.tls_auto == Some(true) => {
+            let key = settings.data_dir().join(AUTO_TLS_FILE);
+            Ok(Some(TlsFiles {
+                certificate: key.clone(),
+                key,
+            }))
+        }
+        _ if settings.tls_auto == Some(true) => Err(Failure::usage(
+            "--tls-auto makes its own certificate",
+            "remove either --tls-auto, or --tls-cert and --tls-key",
+        )),
         (None, None) => Ok(None),
         (Some(cert), Some(key)) => Ok(Some(TlsFiles { certificate: cert, key })),
         (Some(_), None) => Err(Failure::usage(
@@ -204,20 +223,6 @@ fn name(what: &str, name: String) -> Result<String, Failure> {
         ));
     }
     Ok(name)
-}
-
-fn base_domains(domains: Vec<String>) -> Result<Vec<String>, Failure> {
-    for domain in &domains {
-        let labels = domain.split('.');
-        let valid = |label: &str| !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-        if !labels.clone().all(valid) || domain.parse::<IpAddr>().is_ok() {
-            return Err(Failure::usage(
-                format!("`{domain}` is not a valid base domain"),
-                "write for example s3.example.org",
-            ));
-        }
-    }
-    Ok(domains.into_iter().map(|domain| domain.to_ascii_lowercase()).collect())
 }
 
 fn advertised_host(advertise: Option<&str>, bound: SocketAddr) -> String {

@@ -46,6 +46,8 @@ fn text(config: &ServerConfig) -> String {
         ("node_advertise", config.node_advertise.clone()),
         ("region", config.region.clone()),
         ("base_domains", config.base_domains.join(", ")),
+        ("website_domains", config.website_hosts.domains.join(", ")),
+        ("website_hosts", config.website_hosts.names.join(", ")),
         ("log_format", format!("{:?}", config.log_format).to_lowercase()),
         ("log", config.log.clone()),
         ("unsafe_no_sync", config.unsafe_no_sync.to_string()),
@@ -81,7 +83,9 @@ fn text(config: &ServerConfig) -> String {
     ];
     lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
     lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
-    if let Some(tls) = &config.tls {
+    if config.tls_auto {
+        lines.push(("tls_auto", true.to_string()));
+    } else if let Some(tls) = &config.tls {
         lines.push(("tls_cert", tls.certificate.display().to_string()));
         lines.push(("tls_key", tls.key.display().to_string()));
     }
