@@ -29,13 +29,13 @@ KIB, MIB, GIB = 1024, 1024**2, 1024**3
 class Cluster:
     """Some nodes of `holdfast dev`."""
 
-    def __init__(self, binary, port_base, nodes=NODES):
+    def __init__(self, binary, port_base, nodes=NODES, flags=()):
         self.binary = binary
         self.nodes = nodes
         self.dir = tempfile.mkdtemp(prefix="holdfast-healing-")
         self.data = f"{self.dir}/data"
         env_file = f"{self.dir}/env"
-        self.run("dev", "--nodes", str(nodes), "--detach", "--data", self.data, "--port-base", str(port_base), "--env-file", env_file)
+        self.run("dev", "--nodes", str(nodes), "--detach", "--data", self.data, "--port-base", str(port_base), "--env-file", env_file, *flags)
         lines = subprocess.run(["sh", "-c", f". {env_file} && env"], capture_output=True, text=True, check=True).stdout
         self.environment = dict(line.split("=", 1) for line in lines.splitlines() if "=" in line)
         self.s3 = self.environment["HOLDFAST_S3_ENDPOINTS"].split(",")

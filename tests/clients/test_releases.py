@@ -1,6 +1,6 @@
 """What earlier releases stored opens, whole: every archive in tests/releases is started with today's program and read back.
 
-The archives say which ports their nodes had, 8200 to 8222, so they are opened one after another. The cluster that each script
+The archives say which ports their nodes had, from 8200 on, so they are opened one after another. The cluster that each script
 gets is not used.
 """
 
@@ -16,6 +16,7 @@ import harness
 import nodes
 from botocore.exceptions import ClientError
 from harness import check
+from members import change, members_up
 
 ARCHIVES = sorted((Path(__file__).parents[1] / "releases").glob("*.tar.xz"))
 KEPT = "written-by-this-release"
@@ -105,6 +106,13 @@ for archive in ARCHIVES:
             release.start()
             read_all(release, s3)
             assert s3.get_object(Bucket="plain", Key=KEPT)["Body"].read() == b"new"
+        with check(f"{archive.name}: a new node takes the place of all three, and has all of it"):
+            rest, token = "http://127.0.0.1:8231", release.environment["HOLDFAST_ADMIN_TOKEN"]
+            harness.run(nodes.BINARY, "dev", "add-node", "--data", release.data)
+            change(rest, "replace", "node-0", "node-3", HOLDFAST_ADMIN_TOKEN=token)
+            change(rest, "drain", "node-1", "node-2", HOLDFAST_ADMIN_TOKEN=token)
+            assert members_up(rest, HOLDFAST_ADMIN_TOKEN=token) == {"node-3": True}
+            read_all(release, harness.s3_client("http://127.0.0.1:8230"))
     finally:
         release.stop()
 

@@ -22,8 +22,14 @@ const DIRECTORIES: [&str; 2] = ["tests/clients", "tests/systems"];
 const NODES: u16 = 3;
 /// What the systems run on.
 const SYSTEM_NODES: u16 = 5;
-/// Scripts whose story needs more members than a key has homes, and how many.
-const LARGER: &[(&str, u16)] = &[("gateway", 5), ("stand_ins", 5), ("transfer", 5)];
+/// Scripts whose story begins with another number of members, and how many.
+const OTHER_SIZES: &[(&str, u16)] = &[
+    ("gateway", 5),
+    ("joining", 1),
+    ("members", 1),
+    ("stand_ins", 5),
+    ("transfer", 5),
+];
 /// Scripts that wait for what takes hours with the usual settings, or fill what is large with them,
 /// and the settings of their nodes.
 const SETTINGS: &[(&str, &[&str])] = &[
@@ -53,7 +59,15 @@ const TLS_TOO: &[&str] = &[
 /// the same port as `grpc`.
 const TLS_SOAKED: &[&str] = &["aws-tls", "rest-tls"];
 /// The longest begin first, so that none of them runs alone at the end.
-const LONGEST: &[&str] = &["forget", "kill9", "node_keys", "openapi", "gateway"];
+const LONGEST: &[&str] = &[
+    "members",
+    "joining",
+    "forget",
+    "kill9",
+    "node_keys",
+    "openapi",
+    "gateway",
+];
 /// Scripts that want more keys than a Python client could write in a reasonable time.
 const NEEDS_LOAD_GENERATOR: &[&str] = &["bounds"];
 const TLS_SUFFIX: &str = "-tls";
@@ -201,7 +215,7 @@ fn run_one(programs: &Programs, name: &str, is_quiet: bool) -> Outcome<String> {
     }
     let settings = SETTINGS.iter().filter(|(name, _)| *name == script_name);
     flags.extend(settings.flat_map(|(_, settings)| settings.iter().map(|setting| format!("--set={setting}"))));
-    let larger = LARGER.iter().find(|(larger, _)| *larger == script_name);
+    let larger = OTHER_SIZES.iter().find(|(larger, _)| *larger == script_name);
     let script_file = script_file(&root, script_name);
     let is_system = script_file.starts_with(root.join(DIRECTORIES[1]));
     let nodes = larger.map_or(if is_system { SYSTEM_NODES } else { NODES }, |(_, nodes)| *nodes);

@@ -18,6 +18,7 @@ mod events;
 mod free_space;
 mod health;
 mod inputs;
+mod join_token;
 mod json;
 mod key_rights;
 mod keys;
@@ -350,6 +351,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::enable))
         .routes(routes!(keys::replace_user, keys::remove_user))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
+        .routes(routes!(join_token::create))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))
         .routes(routes!(health::live))

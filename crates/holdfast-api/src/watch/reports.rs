@@ -113,6 +113,12 @@ impl WatchState {
     }
 
     pub(super) fn receive_report(&self, from: NodeId, report: MemberReport) {
+        if let Some(layout) = self.backend.server.node().map(NodeControl::layout) {
+            self.reports()
+                .members
+                .received
+                .retain(|member, _| layout.role(*member).is_some());
+        }
         self.reports().members.received.insert(from, (Instant::now(), report));
         self.report_arrived.send_replace(());
     }

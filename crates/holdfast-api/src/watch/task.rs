@@ -197,6 +197,10 @@ impl WatchTask {
     fn tick(&mut self) {
         let now = Instant::now();
         self.watchers.retain(|_, until| *until > now);
+        let epoch = self.state.backend.server.node().map(|node| node.layout().epoch());
+        if epoch != self.ring.as_ref().map(|ring| ring.epoch) {
+            self.ring = self.state.backend.preference_lists();
+        }
         self.publish_requests();
         if self.events > EVENTS_PER_TICK {
             let missed = EventNotice::Missed((self.events - EVENTS_PER_TICK) as u64);

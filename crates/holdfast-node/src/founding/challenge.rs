@@ -1,8 +1,9 @@
-//! The founder's side of the proofs. The founder challenges each node that connects, checks its
+//! The admitting side of the proofs. It challenges each node that connects, checks its
 //! proof of the secret, and proves in turn that it knows the secret.
 
 use super::message::{JoinMessage, REGISTER_BYTES_MAX, receive, send};
 use super::proof::{CredentialKind, JoinKey, Prover, SharedSecret, Transcript};
+use super::service::Applicant;
 use super::state::random;
 use super::token::TokenSecret;
 use crate::peer::{FrameReader, FrameWriter};
@@ -15,19 +16,20 @@ pub const REGISTER_WITHIN: Duration = Duration::from_secs(5);
 
 /// The keys with which proofs are checked.
 pub struct ProofKeys {
-    token: JoinKey,
-    /// Made from the secret that all nodes were given, if there is one.
-    secret: Option<JoinKey>,
+    pub cluster: ClusterId,
+    /// Fingerprint of the authority that this node shows.
+    pub authority: [u8; 32],
+    /// The token that the founder made for the first day.
+    pub founding_token: Option<TokenSecret>,
+    /// The tokens for later days that are valid now.
+    pub tokens: Vec<TokenSecret>,
+    /// The secret that all nodes were given, if there is one.
+    pub secret: Option<SharedSecret>,
 }
 
-impl ProofKeys {
-    pub fn new(token: &TokenSecret, secret: Option<&SharedSecret>) -> Self {
-        Self {
-            token: JoinKey::of_token(token),
-            secret: secret.map(JoinKey::of_secret),
-        }
-    }
-}
+/// Why a token admits no node.
+pub const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
+                                 from the founder of a cluster that is not founded yet";
 
 /// Why a node was not registered.
 pub enum ChallengeFailure {
@@ -35,17 +37,24 @@ pub enum ChallengeFailure {
     Refused(String),
     /// The node has gone, or does not speak the protocol. Only the log gets the reason.
     Disconnected(String),
+    /// The node is told this reason, and tries again.
+    Later(String),
+}
+
+impl ChallengeFailure {
+    pub fn later(reason: impl std::fmt::Display) -> Self {
+        Self::Later(reason.to_string())
+    }
 }
 
 /// Challenges a node, checks its proof, sends the founder's own, and returns the node's request.
 /// The node learns nothing but the cluster's id before its proof is valid.
 pub async fn challenge(
     keys: &ProofKeys,
-    cluster: ClusterId,
-    authority: [u8; 32],
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
-) -> Result<(Transcript, JoinMessage), ChallengeFailure> {
+) -> Result<Applicant, ChallengeFailure> {
+    let ProofKeys { cluster, authority, .. } = *keys;
     let founder_nonce = random().map_err(|error| ChallengeFailure::Disconnected(error.to_string()))?;
     let nonce = founder_nonce;
     send_message(writer, &JoinMessage::Challenge { cluster, nonce }).await?;
@@ -60,30 +69,57 @@ pub async fn challenge(
         founder_nonce,
         joiner_nonce: nonce,
     };
-    let key = match (kind, &keys.secret) {
-        (CredentialKind::Token, _) => &keys.token,
-        (CredentialKind::Secret, Some(key)) => key,
+    let candidates = match (kind, &keys.secret) {
+        (CredentialKind::Token, _) => keys
+            .founding_token
+            .iter()
+            .chain(&keys.tokens)
+            .map(JoinKey::of_token)
+            .collect(),
+        (CredentialKind::Secret, Some(secret)) => vec![JoinKey::of_secret(secret)],
         (CredentialKind::Secret, None) => {
-            let none = "the founder has no cluster secret; start it with --cluster-secret-file, or join with its token";
+            let none = "that node has no cluster secret; start it with --cluster-secret-file, or join with a token";
             return Err(ChallengeFailure::Refused(none.into()));
         }
     };
-    if !seen.is_proved(key, Prover::Joiner, &proof) {
+    let Some(proved) = candidates
+        .iter()
+        .position(|key| seen.is_proved(key, Prover::Joiner, &proof))
+    else {
         let wrong = match kind {
-            CredentialKind::Token => "the join token is not valid; copy it again from the founder",
+            CredentialKind::Token => INVALID_TOKEN,
             CredentialKind::Secret => {
-                "this node's cluster secret is not the founder's, or an attacker between them shows another \
+                "this node's cluster secret is not that node's, or an attacker between them shows another \
                  certificate; give all nodes the same --cluster-secret-file"
             }
         };
         return Err(ChallengeFailure::Refused(wrong.into()));
-    }
-    let proof = seen.prove(key, Prover::Founder);
+    };
+    let proof = seen.prove(&candidates[proved], Prover::Founder);
     send_message(writer, &JoinMessage::Proof { proof }).await?;
-    Ok((seen, receive_message(reader).await?))
+    let refuse = |reason: &str| ChallengeFailure::Refused(reason.into());
+    let JoinMessage::Register {
+        public_key,
+        signature,
+        description,
+    } = receive_message(reader).await?
+    else {
+        return Err(refuse("the node sent something else than a registration"));
+    };
+    if !seen.is_signed(&public_key, &signature) {
+        return Err(refuse("the registration is not signed with the key that it contains"));
+    }
+    description
+        .check()
+        .map_err(|error| refuse(&format!("{error}; {}", error.advice())))?;
+    Ok(Applicant {
+        public_key,
+        description,
+        has_founding_token: kind == CredentialKind::Token && keys.founding_token.is_some() && proved == 0,
+    })
 }
 
-async fn send_message(writer: &mut FrameWriter, message: &JoinMessage) -> Result<(), ChallengeFailure> {
+pub async fn send_message(writer: &mut FrameWriter, message: &JoinMessage) -> Result<(), ChallengeFailure> {
     match timeout(REGISTER_WITHIN, send(writer, message)).await {
         Ok(sent) => sent.map_err(|error| ChallengeFailure::Disconnected(error.to_string())),
         Err(_) => Err(ChallengeFailure::Disconnected(

@@ -4,13 +4,14 @@
 use super::proof::SharedSecret;
 use super::registrar::Registrar;
 use super::registration::{NODES_MAX, NodeDescription, Registration};
+use super::service::JoinService;
 use super::state::{FoundingState, path_after, path_before};
 use super::token::JoinToken;
 use super::{FoundedMember, FoundingError, SettingsError};
 use crate::identity::authority::{generate_key, public_key};
 use crate::identity::files;
 use crate::identity::{IdentityError, NodeIdentity};
-use crate::peer::{Hello, PeerConfig, PeerConnections, PeerLimits, PeerReceiver, UnauthenticatedHandler};
+use crate::peer::{Hello, PeerConfig, PeerConnections, PeerLimits, PeerReceiver};
 use bytes::Bytes;
 use holdfast_core::ids::{ActorId, NodeId};
 use std::path::{Path, PathBuf};
@@ -98,14 +99,11 @@ impl Founder {
 
     /// Registers nodes on the node port until all are there, has `compose` make the payload, and
     /// founds the cluster. No cluster is founded if `compose` fails.
-    ///
-    /// The second part of the result belongs into `PeerConfig::registration_handler`. It repeats
-    /// lost answers.
     pub async fn run(
         self,
         listener: Arc<TcpListener>,
         compose: impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError>,
-    ) -> Result<(FoundedMember, Arc<dyn UnauthenticatedHandler>), FoundingError> {
+    ) -> Result<FoundedMember, FoundingError> {
         let credentials = self.registrar.state().credentials()?;
         let listening = PeerConfig {
             credentials,
@@ -114,7 +112,7 @@ impl Founder {
             format_levels: (0, 0),
             members: Vec::new(),
             limits: PeerLimits::default(),
-            registration_handler: Some(self.registrar.clone()),
+            registration_handler: Some(JoinService::new(self.registrar.clone())),
             gateway_handler: None,
         };
         // No member can connect yet. The limits for unauthenticated clients are the same as later.
@@ -127,8 +125,7 @@ impl Founder {
             }
         }
         drop(connections);
-        let founding = self.registrar.found(compose)?;
-        Ok((founding, self.registrar))
+        self.registrar.found(compose)
     }
 }
 
@@ -168,7 +165,7 @@ pub fn found_together(
     for (data, description) in nodes {
         let key = generate_key()?;
         let public_key = public_key(&key)?;
-        founder.registrar.state().add(public_key, description)?;
+        founder.registrar.state().add(public_key, description);
         others.push((data, key));
     }
     let first = founder.registrar.found(compose)?;
@@ -185,20 +182,14 @@ pub fn found_together(
     Ok(founded)
 }
 
-/// Repeats lost answers after the founder was restarted, to members that register again with the
-/// token or with the secret that all nodes were given. `None` on every other node.
-pub fn resume_registrar(
-    data: &Path,
-    secret: Option<&SharedSecret>,
-) -> Result<Option<Arc<dyn UnauthenticatedHandler>>, FoundingError> {
-    let Some(state) = FoundingState::load(&path_after(data))? else {
-        return Ok(None);
-    };
-    // Left over if the founder was killed right after founding. It holds secrets and is not needed
-    // any more.
+/// The token and the nodes of the first day, for those that have missed their answer. `None` on every
+/// node but the founder.
+pub(crate) fn finished_founding(data: &Path) -> Result<Option<FoundingState>, FoundingError> {
+    // Left over if this node was killed right after founding, or has given up a founding to join. It
+    // holds secrets.
     let before = path_before(data);
     files::remove_file(&before).map_err(|error| IdentityError::io(&before, &error))?;
-    Ok(Some(Registrar::new(data.to_owned(), state, secret)))
+    FoundingState::load(&path_after(data))
 }
 
 pub(super) fn no_nodes() -> FoundingError {

@@ -1,4 +1,4 @@
-//! The joining node: finds the founder, registers with it, and waits until the cluster is founded.
+//! The joining node: registers with the founder or with any member, and waits until it can start.
 //!
 //! The node's key is durable before the founder first hears of it, and its identity is durable
 //! before `join` returns. If the node is killed in between, it comes back as the same node. It
@@ -15,7 +15,7 @@ use super::seeds::{SeedAddress, Seeds};
 use super::{FoundedMember, FoundingError, SettingsError};
 use crate::identity::authority::{fingerprint, generate_key, public_key};
 use crate::identity::files::{self, PUBLIC, SECRET};
-use crate::identity::{IdentityError, NodeIdentity, PRIVATE_KEY_TAG, from_pem, to_pem};
+use crate::identity::{IdentityError, MEMBERS_FILE, NodeIdentity, PRIVATE_KEY_TAG, from_pem, keyring, to_pem};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,6 +55,11 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
         let problem = "this node is already a member of a cluster";
         return Err(SettingsError::new(problem, "start it without --join").into());
     }
+    if holdfast_store::store_exists(&config.data.join("store")) {
+        // Its rows could bring back objects that the cluster has deleted (rule G4).
+        let problem = "the data directory has a store but no identity, and a node joins only empty";
+        return Err(SettingsError::new(problem, "restore `identity` from a backup, or move `store` away").into());
+    }
     let key_path = config.data.join("identity.joining");
     let key = load_or_make_key(&key_path)?;
     let public_key = public_key(&key)?;
@@ -92,7 +97,13 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
         secret: founded.secret,
         layout: founded.payload,
     };
-    identity.create(&config.data, &[(RegisteredWith::FILE, with.encode(), PUBLIC)])?;
+    let mut further = vec![
+        (RegisteredWith::FILE, with.encode(), PUBLIC),
+        (keyring::FILE, founded.keys, SECRET),
+        (MEMBERS_FILE, founded.member_list, PUBLIC),
+    ];
+    further.retain(|(_, bytes, _)| !bytes.is_empty());
+    identity.create(&config.data, &further)?;
     files::remove_file(&key_path).map_err(|error| IdentityError::io(&key_path, &error))?;
     info!(
         cluster = %identity.cluster, node = %identity.node, registered_with = %with,
@@ -184,7 +195,7 @@ async fn attempt(
     };
     info!(
         node = %registered.node, with = %with, at = %registered.at.address, registered = registered.registered,
-        expected = registered.expected, "registered with the founder; waiting for the other nodes"
+        expected = registered.expected, "registered; this node starts once all expected nodes are"
     );
     let at = registered.at.clone();
     let founded = wait_for_founding(registered, &joining)

@@ -61,6 +61,8 @@ pub enum JoinMessage {
     Founded(Box<FoundedReply>),
     /// The founder refuses.
     Refused { reason: String },
+    /// The cluster cannot admit the node now.
+    Later { reason: String },
 }
 
 /// What a member needs to start.
@@ -78,10 +80,14 @@ pub struct FoundedReply {
     pub authority_key: Vec<u8>,
     /// The secret that all members share.
     pub secret: ClusterSecret,
-    /// All members, including the receiver.
+    /// The receiver, and the nodes that become members together with it.
     pub members: Vec<Registration>,
     /// What the founder's caller composed. Opaque here.
     pub payload: Vec<u8>,
+    /// The file `identity/keys`. Empty: no key was ever replaced.
+    pub keys: Vec<u8>,
+    /// The file `identity/members`. Empty: the layout has never changed.
+    pub member_list: Vec<u8>,
 }
 
 impl JoinMessage {
@@ -131,7 +137,8 @@ impl JoinMessage {
                 out.extend_from_slice(&expected.to_le_bytes());
             }
             Self::Founded(founded) => {
-                out.push(3);
+                let is_as_founded = founded.keys.is_empty() && founded.member_list.is_empty();
+                out.push(if is_as_founded { 3 } else { 9 });
                 out.extend_from_slice(&founded.cluster.0.to_le_bytes());
                 out.extend_from_slice(&founded.node.0.to_le_bytes());
                 put_bytes(&mut out, &founded.certificate);
@@ -140,9 +147,13 @@ impl JoinMessage {
                 out.extend_from_slice(&founded.secret.0);
                 encode_all(&founded.members, &mut out);
                 put_bytes(&mut out, &founded.payload);
+                if !is_as_founded {
+                    put_bytes(&mut out, &founded.keys);
+                    put_bytes(&mut out, &founded.member_list);
+                }
             }
-            Self::Refused { reason } => {
-                out.push(4);
+            Self::Refused { reason } | Self::Later { reason } => {
+                out.push(if matches!(self, Self::Refused { .. }) { 4 } else { 8 });
                 let mut end = reason.len().min(REASON_BYTES_MAX);
                 while !reason.is_char_boundary(end) {
                     end -= 1;
@@ -158,7 +169,12 @@ impl JoinMessage {
         if fields.u8()? != VERSION {
             return Err(Malformed);
         }
-        let message = match fields.u8()? {
+        let kind = fields.u8()?;
+        let later_file = |fields: &mut FieldReader<'_>| match kind {
+            9 => fields.bytes(PAYLOAD_BYTES_MAX).map(<[u8]>::to_vec),
+            _ => Ok(Vec::new()),
+        };
+        let message = match kind {
             1 => Self::Register {
                 public_key: fields.bytes(PUBLIC_KEY_BYTES_MAX)?.to_vec(),
                 signature: fields.bytes(SIGNATURE_BYTES_MAX)?.to_vec(),
@@ -171,7 +187,7 @@ impl JoinMessage {
                 registered: fields.u32()?,
                 expected: fields.u32()?,
             },
-            3 => Self::Founded(Box::new(FoundedReply {
+            3 | 9 => Self::Founded(Box::new(FoundedReply {
                 cluster: ClusterId(fields.u128()?),
                 node: NodeId(fields.u64()?),
                 certificate: fields.bytes(DER_BYTES_MAX)?.to_vec(),
@@ -180,6 +196,8 @@ impl JoinMessage {
                 secret: ClusterSecret(fields.array()?),
                 members: decode_all(&mut fields)?,
                 payload: fields.bytes(PAYLOAD_BYTES_MAX)?.to_vec(),
+                keys: later_file(&mut fields)?,
+                member_list: later_file(&mut fields)?,
             })),
             4 => Self::Refused {
                 reason: printable(&fields.text(REASON_BYTES_MAX)?),
@@ -198,6 +216,9 @@ impl JoinMessage {
                 proof: fields.array()?,
             },
             7 => Self::Proof { proof: fields.array()? },
+            8 => Self::Later {
+                reason: printable(&fields.text(REASON_BYTES_MAX)?),
+            },
             _ => return Err(Malformed),
         };
         fields.end()?;
@@ -292,6 +313,8 @@ mod tests {
                     description,
                 }],
                 payload: vec![9; 1000],
+                keys: Vec::new(),
+                member_list: Vec::new(),
             })),
             JoinMessage::Refused { reason: "no".into() },
         ]
@@ -313,7 +336,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_never_panic(kind in 0_u8..9, bytes in any::<Vec<u8>>()) {
+        fn arbitrary_bytes_never_panic(kind in 0_u8..11, bytes in any::<Vec<u8>>()) {
             let _ = JoinMessage::decode(&bytes);
             let mut framed = vec![super::VERSION, kind];
             framed.extend_from_slice(&bytes);

@@ -14,11 +14,9 @@
 //! - No node gets two ids, and no id goes to two nodes.
 //! - A data directory has a whole identity or none.
 //! - A node that joins never founds a cluster.
-//! - A client that cannot prove the secret learns nothing and leaves nothing behind. Once the
-//!   cluster is founded, only the owner of a registered key learns anything.
+//! - A client that cannot prove the secret learns nothing and leaves nothing behind.
 //!
-//! **Weak:** only the founder can repeat a lost answer. A founded cluster takes no further nodes:
-//! that would change its layout.
+//! After the founding every member admits nodes by the same exchange (`runtime/node_admission.rs`).
 
 pub(crate) mod authority_pin;
 mod challenge;
@@ -35,18 +33,25 @@ mod registered_with;
 mod registrar;
 mod registration;
 mod seeds;
+mod service;
 mod settings_error;
 mod state;
 mod token;
 
+pub(crate) use challenge::{ChallengeFailure, INVALID_TOKEN, ProofKeys};
 pub use credential::CredentialSource;
-pub use founder::{FoundConfig, Founder, found_alone, found_together, resume_registrar};
+pub(crate) use founder::finished_founding;
+pub use founder::{FoundConfig, Founder, found_alone, found_together};
 pub use join::{JoinConfig, join};
+pub(crate) use message::{FoundedReply, JoinMessage};
 pub use proof::SharedSecret;
 pub use registered_with::RegisteredWith;
+pub(crate) use registration::node_id;
 pub use registration::{NodeDescription, Registration};
 pub use seeds::{SeedAddress, Seeds, same_address};
+pub(crate) use service::{Admitter, Applicant, JoinService};
 pub use settings_error::SettingsError;
+pub(crate) use state::FoundingState;
 pub use token::{JoinToken, TokenError, TokenSecret};
 
 use crate::identity::authority::AuthorityError;
@@ -58,7 +63,7 @@ use crate::peer::{CredentialsError, PeerAddress};
 pub struct FoundedMember {
     /// This node. Its field `layout` holds the payload.
     pub identity: NodeIdentity,
-    /// All members in the order in which they registered. The founder is the first.
+    /// The nodes that became members together, in the order in which they registered.
     pub members: Vec<Registration>,
 }
 
@@ -105,7 +110,7 @@ impl FoundingError {
                 "correct the settings of this node; if it was a member before, restore `identity` from a backup into \
                  its data directory, and start it once with --disk-lost=fill"
             }
-            Self::Founder(_) => "check --join and --token: both must belong to the same founder",
+            Self::Founder(_) => "check --join and --token: both must belong to the same cluster",
             Self::Authority(_) | Self::Credentials(_) | Self::Randomness(_) => {
                 "try again, and report this as a bug if it happens again"
             }
@@ -121,7 +126,7 @@ impl std::fmt::Display for FoundingError {
             Self::Credentials(error) => write!(f, "{error}"),
             Self::Randomness(error) => write!(f, "the operating system returned no random bytes: {error}"),
             Self::Settings(error) => write!(f, "{error}"),
-            Self::Refused(reason) => write!(f, "the founder refuses this node: {reason}"),
+            Self::Refused(reason) => write!(f, "the cluster refuses this node: {reason}"),
             Self::Founder(problem) => write!(f, "{problem}"),
         }
     }

@@ -9,8 +9,7 @@
 //! prevents sending it back. The joining node proves first, so a client that only dials a founder
 //! gets no proof to test guesses against. See docs/decisions/0014.
 //!
-//! The joining node also signs the same data with its own key. After the founding, only that key
-//! gives access to what a member is told. The secret alone is then useless, should it leak.
+//! The joining node also signs the same data with its own key. So nobody else can ask for its id.
 
 use super::token::TokenSecret;
 use super::{FoundingError, SettingsError};

@@ -1,4 +1,4 @@
-//! One connection of a joining node to a possible founder, from dialling to the registration.
+//! One connection of a joining node to a founder or a member, from dialling to the registration.
 //!
 //! Until the other side has proved itself, it gets a proof and nothing more, and nothing that it
 //! says is believed. Even its refusal may come from an impostor.
@@ -98,7 +98,7 @@ pub struct RegisteredConnection {
     pub authority: [u8; 32],
 }
 
-/// Registers with the node at this address, if it is the founder.
+/// Registers with the node at this address, if it is the founder or a member.
 pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<RegisteredConnection, RegisterError> {
     let stream = TcpStream::connect(at.address).await?;
     if is_itself(&stream, &joining.description.node_address) {
@@ -223,6 +223,7 @@ fn denied(message: JoinMessage) -> RegisterError {
 
 pub fn unexpected(message: JoinMessage) -> RegisterError {
     RegisterError::Fatal(match message {
+        JoinMessage::Later { reason } => return RegisterError::Retry(reason),
         JoinMessage::Refused { reason } => FoundingError::Refused(reason),
         _ => FoundingError::Founder("the founder sent an unexpected answer; run the same version on all nodes".into()),
     })

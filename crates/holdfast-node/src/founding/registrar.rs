@@ -1,39 +1,25 @@
-//! Serves nodes that register: checks their proofs and proves itself, records the registrations,
-//! and answers when the cluster is founded.
-//!
-//! Anybody can open connections and prove nothing. So a new connection replaces the oldest unproved
-//! one, as on the node port itself. A node proves itself within a few milliseconds, and tries again
-//! if it was replaced.
+//! The founder's part in registrations: it records them, and answers when the cluster is founded.
 //!
 //! Files are written on the task that serves a registration. That blocks it for a few milliseconds,
 //! once for each node of a cluster, which is not worth a thread.
 
-use super::challenge::{ChallengeFailure, ProofKeys, REGISTER_WITHIN, challenge};
+use super::challenge::{ChallengeFailure, ProofKeys};
 use super::founder::no_nodes;
-use super::message::{FoundedReply, JoinMessage, send};
-use super::proof::{SharedSecret, Transcript};
+use super::message::{FoundedReply, JoinMessage};
+use super::proof::SharedSecret;
 use super::registered_with::RegisteredWith;
-use super::registration::{NODES_MAX, NodeDescription, Registration};
+use super::registration::{NodeDescription, Registration};
+use super::service::{Admitter, Applicant};
 use super::state::{FoundingState, path_before};
 use super::{FoundedMember, FoundingError, SettingsError};
 use crate::identity::authority::fingerprint;
 use crate::identity::files::{self, PUBLIC, SECRET};
-use crate::peer::{FrameReader, FrameWriter, LogLimiter, UnauthenticatedHandler};
+use async_trait::async_trait;
 use holdfast_core::ids::NodeId;
-use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
 use tracing::{info, warn};
-
-/// Connections that have not proved anything yet.
-const UNPROVED_MAX: usize = 32;
-/// All connections: nodes that wait for the founding, unproved ones, and as many again that are
-/// just being closed.
-const SERVED_MAX: usize = NODES_MAX + 2 * UNPROVED_MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct FoundingProgress {
@@ -45,24 +31,10 @@ struct FoundingProgress {
 /// Serves nodes that register.
 pub struct Registrar {
     data: PathBuf,
-    keys: ProofKeys,
+    secret: Option<SharedSecret>,
     state: Mutex<FoundingState>,
     progress: watch::Sender<FoundingProgress>,
-    serving: Mutex<Serving>,
-    log_limiter: LogLimiter,
 }
-
-/// The connections that are served.
-#[derive(Default)]
-struct Serving {
-    tasks: JoinSet<()>,
-    /// Those that have not proved anything yet, oldest first. A connection drops its mark when it
-    /// has.
-    unproved: VecDeque<(Weak<Unproved>, AbortHandle)>,
-}
-
-/// Marks a connection that has not proved anything yet.
-struct Unproved;
 
 impl std::fmt::Debug for Registrar {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -72,31 +44,41 @@ impl std::fmt::Debug for Registrar {
     }
 }
 
-impl UnauthenticatedHandler for Registrar {
-    fn serve(self: Arc<Self>, reader: FrameReader, writer: FrameWriter, address: SocketAddr) {
-        let this = self.clone();
-        let mut serving = self.serving.lock().unwrap_or_else(PoisonError::into_inner);
-        while serving.tasks.try_join_next().is_some() {}
-        if serving.tasks.len() >= SERVED_MAX {
-            return self.log_refusal("full", address, "too many nodes are waiting for the founding");
-        }
-        serving.unproved.retain(|(mark, _)| mark.strong_count() > 0);
-        if serving.unproved.len() >= UNPROVED_MAX
-            && let Some((_, oldest)) = serving.unproved.pop_front()
-        {
-            oldest.abort();
-            self.log_refusal(
-                "too many",
-                address,
-                "too many connections do not prove that they know the token or secret; the oldest was closed",
-            );
-        }
-        let mark = Arc::new(Unproved);
-        let marked = Arc::downgrade(&mark);
-        let task = serving
-            .tasks
-            .spawn(async move { this.serve_connection(reader, writer, address, mark).await });
-        serving.unproved.push_back((marked, task));
+#[async_trait]
+impl Admitter for Registrar {
+    async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure> {
+        let state = self.state();
+        Ok(ProofKeys {
+            cluster: state.cluster,
+            authority: fingerprint(state.authority.certificate()),
+            founding_token: Some(state.token_secret),
+            tokens: Vec::new(),
+            secret: self.secret.clone(),
+        })
+    }
+
+    async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
+        let node = self.record(applicant.public_key.clone(), applicant.description.clone())?;
+        let FoundingProgress {
+            registered, expected, ..
+        } = *self.progress.borrow();
+        let (founder, founder_name) = self.founder();
+        Ok((
+            node,
+            JoinMessage::Registered {
+                node,
+                founder,
+                founder_name,
+                registered,
+                expected,
+            },
+        ))
+    }
+
+    async fn answer(&self, node: NodeId, _: &Applicant) -> Result<FoundedReply, ChallengeFailure> {
+        // The sender lives as long as `self`, so this cannot fail.
+        let _ = self.progress.subscribe().wait_for(|progress| progress.founded).await;
+        self.reply(node).map_err(ChallengeFailure::later)
     }
 }
 
@@ -105,11 +87,9 @@ impl Registrar {
         let (progress, _) = watch::channel(FoundingProgress::of(&state));
         Arc::new(Self {
             data,
-            keys: ProofKeys::new(&state.token_secret, secret),
+            secret: secret.cloned(),
             state: Mutex::new(state),
             progress,
-            serving: Mutex::default(),
-            log_limiter: LogLimiter::default(),
         })
     }
 
@@ -126,76 +106,6 @@ impl Registrar {
             .subscribe()
             .wait_for(|progress| progress.registered >= progress.expected)
             .await;
-    }
-
-    /// Serves one connection of a node that registers.
-    async fn serve_connection(
-        &self,
-        mut reader: FrameReader,
-        mut writer: FrameWriter,
-        address: SocketAddr,
-        unproved: Arc<Unproved>,
-    ) {
-        let (cluster, authority) = {
-            let state = self.state();
-            (state.cluster, fingerprint(state.authority.certificate()))
-        };
-        let proved = challenge(&self.keys, cluster, authority, &mut reader, &mut writer).await;
-        if proved.is_ok() {
-            drop(unproved);
-        }
-        let registered = proved.and_then(|(seen, message)| self.register(&seen, message));
-        let node = match registered {
-            Ok(node) => node,
-            Err(ChallengeFailure::Refused(reason)) => {
-                self.log_refusal(&reason, address, &reason);
-                let _ = timeout(REGISTER_WITHIN, send(&mut writer, &JoinMessage::Refused { reason })).await;
-                return;
-            }
-            Err(ChallengeFailure::Disconnected(why)) => return self.log_refusal("disconnected", address, &why),
-        };
-        let mut progress = self.progress.subscribe();
-        let latest = *progress.borrow_and_update();
-        let (founder, founder_name) = self.founder();
-        let registered = JoinMessage::Registered {
-            node,
-            founder,
-            founder_name,
-            registered: latest.registered,
-            expected: latest.expected,
-        };
-        if send(&mut writer, &registered).await.is_err() {
-            return;
-        }
-        tokio::select! {
-            // The node sends nothing while it waits, so anything that can be read is the end of its
-            // connection.
-            _ = reader.next() => return,
-            founded = progress.wait_for(|progress| progress.founded) => if founded.is_err() { return },
-        }
-        match self.answer(node) {
-            Ok(answer) => match timeout(REGISTER_WITHIN, send(&mut writer, &answer)).await {
-                Ok(Ok(())) => info!(%node, "a member has heard that the cluster is founded"),
-                // The node will register again.
-                _ => {
-                    info!(
-                        %node,
-                        "a member disconnected before it heard that the cluster is founded; it will register again"
-                    )
-                }
-            },
-            Err(error) => {
-                warn!(%node, "cannot tell a registered node that the cluster is founded; it will ask again: {error}")
-            }
-        }
-    }
-
-    /// Logs a refusal, at most once every few seconds for each cause. Otherwise strangers could
-    /// fill the log.
-    fn log_refusal(&self, cause: &str, address: SocketAddr, why: &str) {
-        if let Some(left_out) = self.log_limiter.allow(cause) {
-            warn!(%address, left_out, "registration refused: {why}");
-        }
     }
 
     fn founder(&self) -> (NodeId, String) {
@@ -219,38 +129,20 @@ impl Registrar {
             expected = state.expected,
             names = names.join(", "),
             "waiting for more nodes to register. If this node was a member of a cluster before, it has lost its \
-             identity: stop it, and restore its identity directory from a backup"
+             identity: stop it, and restore its identity directory from a backup. Without one, start it with --join and \
+             the address of another member, and without --found or --cluster-of"
         );
     }
 
     /// Registers a node durably, or returns why it is refused.
-    fn register(&self, seen: &Transcript, message: JoinMessage) -> Result<NodeId, ChallengeFailure> {
-        let JoinMessage::Register {
-            public_key,
-            signature,
-            description,
-        } = message
-        else {
-            return Err(refuse("the node sent something else than a registration"));
-        };
-        if !seen.is_signed(&public_key, &signature) {
-            return Err(refuse("the registration is not signed with the key that it contains"));
-        }
+    fn record(&self, public_key: Vec<u8>, description: NodeDescription) -> Result<NodeId, ChallengeFailure> {
         let mut state = self.state();
-        description
-            .check()
-            .map_err(|error| refuse(format!("{error}; {}", error.advice())))?;
         let known = state
             .registrations
             .iter()
             .position(|registration| registration.public_key == public_key);
         if state.payload.is_some() {
-            let unknown = "this cluster is founded already and does not know this node; a founded cluster cannot take \
-                           new nodes yet";
-            return known
-                .and_then(|known| state.registrations.get(known))
-                .map(|known| known.id)
-                .ok_or_else(|| refuse(unknown));
+            return Err(ChallengeFailure::Later("the founder is starting".into()));
         }
         check_unique(&state, known, &description)?;
         let before = state.registrations.clone();
@@ -270,9 +162,7 @@ impl Registrar {
                     .authority
                     .admit(NodeId(0), &public_key)
                     .map_err(|error| refuse(error.to_string()))?;
-                state
-                    .add(public_key, description)
-                    .map_err(|error| refuse(error.to_string()))?;
+                state.add(public_key, description);
                 before.len()
             }
         };
@@ -343,7 +233,7 @@ impl Registrar {
     }
 
     /// The answer to a member once the cluster is founded.
-    fn answer(&self, node: NodeId) -> Result<JoinMessage, FoundingError> {
+    fn reply(&self, node: NodeId) -> Result<FoundedReply, FoundingError> {
         let state = self.state();
         let (Some(member), Some(payload)) = (
             state.registrations.iter().find(|registration| registration.id == node),
@@ -351,7 +241,7 @@ impl Registrar {
         ) else {
             return Err(FoundingError::Founder(format!("node {node} is not registered")));
         };
-        Ok(JoinMessage::Founded(Box::new(FoundedReply {
+        Ok(FoundedReply {
             cluster: state.cluster,
             node,
             certificate: state.authority.admit(node, &member.public_key)?,
@@ -360,7 +250,9 @@ impl Registrar {
             secret: state.secret.clone(),
             members: state.registrations.clone(),
             payload: payload.clone(),
-        })))
+            keys: Vec::new(),
+            member_list: Vec::new(),
+        })
     }
 }
 
@@ -405,74 +297,4 @@ fn check_unique(
         )));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_core::ids::ClusterId;
-    use tokio::net::{TcpListener, TcpStream};
-
-    use super::*;
-    use crate::founding::authority_pin::TrustedAuthority;
-    use crate::founding::credential::JoinCredential;
-    use crate::founding::founder::{FoundConfig, Founder};
-    use crate::founding::register::{JoinRequest, register};
-    use crate::founding::seeds::SeedAddress;
-    use crate::identity::authority::{generate_key, public_key};
-    use crate::peer::frame::FrameKind;
-    use crate::peer::{ALPN_JOIN, anonymous_client_config, any_member_name, dial_tls};
-
-    fn describe(name: &str) -> NodeDescription {
-        NodeDescription {
-            name: name.into(),
-            node_address: format!("{name}:9002"),
-            ..NodeDescription::default()
-        }
-    }
-
-    /// Connects as far as anybody can without a secret, and then stays silent.
-    async fn silent(founder: SocketAddr) -> (FrameReader, FrameWriter) {
-        let stream = TcpStream::connect(founder).await.expect("connect");
-        let tls = anonymous_client_config(Arc::new(TrustedAuthority::Any), ALPN_JOIN).expect("config");
-        let name = any_member_name(ClusterId(0)).expect("name");
-        let mut secured = dial_tls(stream, tls, name).await.expect("handshake");
-        secured.reader.expect(FrameKind::Welcome).await.expect("welcome");
-        (secured.reader, secured.writer)
-    }
-
-    /// Silent connections must not keep nodes from registering.
-    #[tokio::test]
-    async fn silent_connections_do_not_keep_nodes_from_registering() {
-        let data = std::env::temp_dir().join(format!("holdfast-registrar-{}", std::process::id()));
-        std::fs::create_dir_all(&data).expect("directory");
-        let config = FoundConfig {
-            data: data.clone(),
-            nodes: 2,
-            description: describe("founder"),
-            secret: None,
-        };
-        let founder = Founder::open(config).expect("founder");
-        let token = founder.token();
-        let listener = Arc::new(TcpListener::bind("127.0.0.1:0").await.expect("bind"));
-        let address = listener.local_addr().expect("address");
-        let founding = tokio::spawn(async move {
-            let _ = founder.run(listener, |_| Ok(Vec::new())).await;
-        });
-        let mut connections = Vec::new();
-        for _ in 0..UNPROVED_MAX + 8 {
-            connections.push(silent(address).await);
-        }
-        let key = generate_key().expect("key");
-        let joining = JoinRequest {
-            description: describe("joiner"),
-            credential: JoinCredential::Token(token),
-            public_key: public_key(&key).expect("public key"),
-            key,
-        };
-        let seed = address.to_string();
-        let registered = register(&joining, SeedAddress { seed, address }).await;
-        founding.abort();
-        let _ = std::fs::remove_dir_all(&data);
-        assert!(registered.is_ok(), "at the first attempt");
-    }
 }

@@ -41,6 +41,12 @@ pub struct Registration {
     pub description: NodeDescription,
 }
 
+/// The id of a new node. It follows from the node's key, so every member that is asked gives the same.
+pub(crate) fn node_id(public_key: &[u8]) -> NodeId {
+    let hash = blake3::derive_key("holdfast node id v1", public_key);
+    NodeId(u64::from_le_bytes(std::array::from_fn(|at| hash[at])).max(1))
+}
+
 impl NodeDescription {
     /// Checks the description. The error is for the operator.
     pub fn check(&self) -> Result<(), SettingsError> {

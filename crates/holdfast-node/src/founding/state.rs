@@ -2,19 +2,21 @@
 //! while nodes register, `<data>/identity/founding` once the cluster is founded.
 //!
 //! **Invariant:** an answer to a node is in the file before it is sent. Otherwise a restarted
-//! founder could give the same id to a second node.
+//! founder could forget a node that is waiting.
 //!
 //! The file holds the authority's key and the token's secret, so its mode is 0600.
 
 use super::FoundingError;
 use super::encoding::{FieldReader, Malformed, put_bytes};
-use super::registration::{NODES_MAX, NodeDescription, PUBLIC_KEY_BYTES_MAX, Registration, decode_all, encode_all};
+use super::registration::{
+    NODES_MAX, NodeDescription, PUBLIC_KEY_BYTES_MAX, Registration, decode_all, encode_all, node_id,
+};
 use super::token::{JoinToken, TokenSecret};
 use crate::identity::authority::{self, Authority, AuthorityError};
 use crate::identity::files::{self, SECRET};
 use crate::identity::{ClusterSecret, IdentityError, NodeIdentity, directory};
 use crate::peer::TlsCredentials;
-use holdfast_core::ids::{ClusterId, NodeId};
+use holdfast_core::ids::ClusterId;
 use std::path::{Path, PathBuf};
 
 const MAGIC: &[u8; 8] = b"HFFOUND1";
@@ -62,7 +64,7 @@ impl FoundingState {
             registrations: Vec::new(),
             payload: None,
         };
-        state.add(public_key, description)?;
+        state.add(public_key, description);
         Ok(state)
     }
 
@@ -80,19 +82,13 @@ impl FoundingState {
     }
 
     /// Registers a node with a new id, in memory only. The caller saves the state.
-    pub fn add(&mut self, public_key: Vec<u8>, description: NodeDescription) -> Result<NodeId, FoundingError> {
-        let id = loop {
-            let id = NodeId(u64::from_le_bytes(random()?));
-            if id != NodeId(0) && self.registrations.iter().all(|registration| registration.id != id) {
-                break id;
-            }
-        };
+    pub fn add(&mut self, public_key: Vec<u8>, description: NodeDescription) {
+        let id = node_id(&public_key);
         self.registrations.push(Registration {
             id,
             public_key,
             description,
         });
-        Ok(id)
     }
 
     pub fn token(&self) -> JoinToken {

@@ -14,7 +14,6 @@ mod seal;
 mod sessions;
 mod udp_addresses;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -149,10 +148,9 @@ impl GossipSocket {
         again.into_iter().for_each(|bytes| self.send(hello.node, bytes));
     }
 
-    /// Sets the `host:port` of members. Members that are not listed keep theirs.
-    pub fn set_addresses(&self, members: &BTreeMap<NodeId, String>) {
-        let mut addresses = self.shared.addresses();
-        members.iter().for_each(|(node, name)| addresses.set_name(*node, name));
+    /// Replaces the other members, with the `host:port` of each.
+    pub fn set_members(&self, others: impl Iterator<Item = (NodeId, String)>) {
+        self.shared.addresses().set_members(others);
     }
 
     /// Counters since the process started.

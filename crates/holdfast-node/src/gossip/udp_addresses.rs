@@ -62,12 +62,14 @@ impl UdpAddresses {
         self.entries.contains_key(&node)
     }
 
-    /// Replaces the listed address or name of a member.
-    pub(super) fn set_name(&mut self, node: NodeId, name: &str) {
-        if let Some(entry) = self.entries.get_mut(&node).filter(|entry| entry.name != name) {
-            entry.listed = name.parse().ok();
-            name.clone_into(&mut entry.name);
-            entry.looked_up = None;
+    /// Replaces the members, and their listed addresses or names.
+    pub(super) fn set_members(&mut self, members: impl Iterator<Item = (NodeId, String)>) {
+        for (node, known) in std::mem::replace(self, Self::new(members)).entries {
+            match self.entries.get_mut(&node) {
+                Some(entry) if entry.name == known.name => *entry = known,
+                Some(entry) => (entry.learnt, entry.last_received) = (known.learnt, known.last_received),
+                None => {}
+            }
         }
     }
 

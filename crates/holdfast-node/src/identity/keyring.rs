@@ -13,7 +13,7 @@ use super::{CERTIFICATE_TAG, ClusterSecret, IdentityError, KEY_TAG, NodeIdentity
 use crate::founding::encoding::{FieldReader, Malformed, put_bytes};
 use crate::random::random_bytes;
 
-const FILE: &str = "keys";
+pub(crate) const FILE: &str = "keys";
 const VERSION: u8 = 1;
 const DER_BYTES_MAX: usize = 4096;
 
@@ -34,7 +34,7 @@ pub struct ClusterKeys {
     cluster: ClusterId,
     pub(crate) secret: ClusterSecret,
     pub(crate) authority: Vec<u8>,
-    authority_key: Vec<u8>,
+    pub(crate) authority_key: Vec<u8>,
     /// The authority as signed by its predecessor, and that predecessor. Empty for the first
     /// authority. Clients and gateway tokens that know only the predecessor follow this link.
     pub(crate) link: Vec<Vec<u8>>,

@@ -19,6 +19,8 @@
 //! | `layout` | the cluster as founded, opaque here; see `runtime/cluster_spec.rs` |
 //! | `founding` | on the founder only: the answers for members that did not get theirs |
 //! | `registered-with` | the founder, for people only |
+//! | `members` | the newest layout, once it has changed; see `runtime/member_list.rs` |
+//! | `removed` | exists once this node is no longer a member (rule G4) |
 //! | `moved` | addresses that changed since the founding; see `runtime/address_book.rs` |
 //! | `stored` | whether this node has had a store: `kept`, or `put aside` if it was an old copy (rules S1, S2) |
 
@@ -107,8 +109,7 @@ impl std::fmt::Display for IdentityError {
 
 impl std::error::Error for IdentityError {}
 
-const RESTORE: &str =
-    "restore the identity directory from a backup, and do not remove it: a founded cluster takes no new nodes";
+const RESTORE: &str = "restore the identity directory from a backup; without one, join with an empty data directory, and replace this node";
 const PERMISSIONS: &str = "check that the directory belongs to the user that runs holdfast and that the disk is \
                            writable and not full";
 
@@ -142,6 +143,8 @@ const KEY_TAG: &str = "PRIVATE KEY";
 
 /// The file that says that this node has had a store.
 const STORED: &str = "stored";
+const REMOVED: &str = "removed";
+pub(crate) const MEMBERS_FILE: &str = "members";
 const PUT_ASIDE: &[u8] = b"put aside\n";
 const KEPT: &[u8] = b"kept\n";
 
@@ -179,6 +182,18 @@ pub fn record_store_history(data: &Path, now: StoreHistory) -> Result<(), Identi
     }
     let path = directory(data).join(STORED);
     files::write_file(&path, note, PUBLIC).map_err(|error| IdentityError::io(&path, &error))
+}
+
+/// Whether the node of this data directory has learnt that it is no longer a member.
+#[must_use]
+pub fn is_removed(data: &Path) -> bool {
+    directory(data).join(REMOVED).exists()
+}
+
+pub(crate) fn record_removal(data: &Path) -> Result<(), IdentityError> {
+    let path = directory(data).join(REMOVED);
+    files::write_file(&path, b"This node is no longer a member.\n", PUBLIC)
+        .map_err(|error| IdentityError::io(&path, &error))
 }
 
 /// The directory of the identity within a data directory.

@@ -8,8 +8,8 @@
 use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
-use super::tls::{ALPN_GATEWAY, ALPN_JOIN, ALPN_KEYS, names_gateway, names_node};
-use super::{Peer, Shared, gateway_sessions, key_offers};
+use super::tls::{ALPN_GATEWAY, ALPN_JOIN, ALPN_KEYS, ALPN_MEMBERS, names_gateway, names_node};
+use super::{Peer, Shared, gateway_sessions, key_offers, member_lists};
 use holdfast_core::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 use std::collections::{BTreeMap, VecDeque};
@@ -213,7 +213,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
     let unauthenticated = match alpn.as_deref() {
         Some(ALPN_JOIN) => Some((
             &shared.config.registration_handler,
-            "it is a node that wants to register, but this node does not found a cluster; check its --join",
+            "it is a node that wants to register, but this node admits none; check its --join",
         )),
         Some(ALPN_GATEWAY) => Some((
             &shared.config.gateway_handler,
@@ -241,6 +241,11 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, address: SocketAd
     let greeting = |error: WireError| Refused("greeting", error.to_string());
     if alpn.as_deref() == Some(ALPN_KEYS) {
         return key_offers::serve(shared.clone(), certificate, reader, writer)
+            .await
+            .map_err(greeting);
+    }
+    if alpn.as_deref() == Some(ALPN_MEMBERS) {
+        return member_lists::serve(shared, &certificate, reader, writer)
             .await
             .map_err(greeting);
     }

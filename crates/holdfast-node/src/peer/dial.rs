@@ -13,7 +13,7 @@ use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
 use super::tls::{MemberTls, any_member_name, server_name};
-use super::{Peer, Shared, random_u128};
+use super::{Peer, Shared, member_lists, random_u128};
 use crate::identity::keyring::COPY_KEYS;
 use holdfast_core::ids::NodeId;
 use rustls::{CertificateError, ClientConfig};
@@ -65,6 +65,11 @@ pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
                 }
                 _ => info!(peer = %peer.id, address, left_out, "cannot connect to a member, trying again: {error}"),
             }
+        }
+        // Some node listens there. It may not know this one, or may have replaced the peer.
+        if matches!(error, WireError::Refused(_) | WireError::Handshake(_)) {
+            let address = peer.address.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let _ = member_lists::exchange(&shared, address).await;
         }
         tokio::select! {
             () = sleep(backoff.next()) => {}

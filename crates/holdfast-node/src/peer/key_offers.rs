@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use super::frame::FrameKind;
-use super::tls::{MemberTls, names_member};
+use super::tls::MemberTls;
 use super::{FrameReader, FrameWriter, HandshakeError, PeerConnections, Shared, WireError, dial};
 
 /// A member answers when it has stored the keys and moved its connections and gateways.
@@ -83,7 +83,7 @@ pub(super) async fn serve(
     mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> Result<(), WireError> {
-    if !names_member(&certificate, shared.config.credentials.cluster) {
+    if !shared.names_peer(&certificate) {
         writer.refuse("only a member may offer keys").await;
         return Ok(());
     }

@@ -29,6 +29,7 @@ mod gateway_sessions;
 mod handshake;
 mod key_offers;
 mod log_limiter;
+mod member_lists;
 mod node_connections;
 mod outbox;
 mod payload_offset;
@@ -77,6 +78,14 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
+    /// The members as this node knows them, for a node with which it has no session.
+    fn member_list(&self) -> Vec<u8> {
+        Vec::new()
+    }
+    /// The list of such a node. The sender has a node's certificate, but may be no member.
+    fn take_member_list(&self, from: NodeId, list: &[u8]) {
+        let _ = (from, list);
+    }
     /// A message from a gateway, which may ask for far less than a member.
     fn gateway_message(&self, from: &Hello, head: Bytes, payload: Bytes) {
         let _ = (from, head, payload);
@@ -225,6 +234,14 @@ impl Shared {
         peers.get(&id).map(|(peer, _)| peer.clone())
     }
 
+    /// Whether a certificate is that of another present member.
+    fn names_peer(&self, certificate: &rustls::pki_types::CertificateDer<'_>) -> bool {
+        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        peers
+            .keys()
+            .any(|id| tls::names_node(certificate, *id, self.config.credentials.cluster))
+    }
+
     /// Why this greeting cannot be accepted. The text appears in the logs of both nodes.
     fn refusal_reason(&self, theirs: &Hello) -> Option<String> {
         let (ours, levels) = (&self.config.credentials, self.config.format_levels);
@@ -357,6 +374,8 @@ impl PeerConnections {
     /// Asks which member listens at an address, and dials it there unless it is connected.
     pub async fn look_at(&self, address: SocketAddr) -> Result<(), WireError> {
         let id = dial::identify(&self.shared, address).await?;
+        // The node may know other members than this one. An earlier release does not answer.
+        let _ = member_lists::exchange(&self.shared, address.to_string()).await;
         if let Some(peer) = self.shared.peer(id).filter(|peer| !peer.outbox.is_up()) {
             *peer.found_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
             peer.redial.notify_one();

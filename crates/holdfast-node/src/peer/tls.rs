@@ -29,6 +29,8 @@ pub const ALPN_JOIN: &[u8] = b"holdfast-join/2";
 pub const ALPN_GATEWAY: &[u8] = b"holdfast-gateway/1";
 /// ALPN of a member that offers new keys.
 pub const ALPN_KEYS: &[u8] = b"holdfast-keys/1";
+/// ALPN of a node that wants to compare lists of members.
+pub const ALPN_MEMBERS: &[u8] = b"holdfast-members/1";
 
 /// The certificates and the key of a node or gateway, all in DER.
 #[derive(Clone)]
@@ -148,7 +150,7 @@ impl MemberTls {
             .with_client_cert_verifier(verifier.clone())
             .with_single_cert(chain, own.private_key())
             .map_err(unusable)?;
-        accepting.alpn_protocols = [ALPN_PEER, ALPN_JOIN, ALPN_GATEWAY, ALPN_KEYS]
+        accepting.alpn_protocols = [ALPN_PEER, ALPN_JOIN, ALPN_GATEWAY, ALPN_KEYS, ALPN_MEMBERS]
             .map(<[u8]>::to_vec)
             .into();
         accepting.session_storage = Arc::new(NoServerSessionStorage {});
@@ -169,8 +171,17 @@ impl MemberTls {
 
     /// Dials a member to offer keys.
     pub(super) fn offering(&self) -> Arc<ClientConfig> {
+        self.dialling_for(ALPN_KEYS)
+    }
+
+    /// Dials a node to compare lists of members.
+    pub(super) fn comparing_members(&self) -> Arc<ClientConfig> {
+        self.dialling_for(ALPN_MEMBERS)
+    }
+
+    fn dialling_for(&self, alpn: &[u8]) -> Arc<ClientConfig> {
         let mut config = ClientConfig::clone(&self.dialling);
-        config.alpn_protocols = vec![ALPN_KEYS.to_vec()];
+        config.alpn_protocols = vec![alpn.to_vec()];
         Arc::new(config)
     }
 

@@ -1,4 +1,4 @@
-//! The addresses of all members: those of the founding, then those that each member announces.
+//! The addresses of all members: those with which they joined, then those that each member announces.
 //!
 //! A member that starts at other addresses than the cluster knows tells every member that it can
 //! send to. Each of them can then send back, and in turn tells what other moves it knows. So two
@@ -8,13 +8,14 @@
 //!
 //! When all members move at once, seeds bring the first two together ([`super::member_search`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::ids::NodeId;
+use holdfast_core::layout::Layout;
 
 use super::Inner;
 use super::cluster_spec::{MemberAddresses, TEXT_BYTES_MAX};
@@ -34,7 +35,10 @@ const FILE: &str = "moved";
 pub(super) struct AddressBook {
     me: NodeId,
     path: PathBuf,
+    /// Also of nodes that are no members yet, because an announcement may overtake their layout.
     members: Mutex<BTreeMap<NodeId, AddressRecord>>,
+    /// The members of the layout.
+    present: Mutex<BTreeSet<NodeId>>,
     /// Held from the receipt of an announcement until everything that follows from it is done.
     /// Otherwise the older of two announcements could have the last word.
     update_lock: Mutex<()>,
@@ -68,6 +72,7 @@ impl AddressBook {
         now_ms: u64,
     ) -> Result<Self, IdentityError> {
         let path = directory(data).join(FILE);
+        let present = Mutex::new(founded.iter().map(|at| at.node).collect());
         let founded = founded.iter().map(|at| {
             let at = at.clone();
             (at.node, AddressRecord { at, since_ms: 0 })
@@ -76,6 +81,7 @@ impl AddressBook {
             me,
             path,
             members: Mutex::new(founded.collect()),
+            present,
             update_lock: Mutex::new(()),
         };
         let kept = read_file(&address_book.path).map_err(|error| IdentityError::io(&address_book.path, &error))?;
@@ -117,20 +123,51 @@ impl AddressBook {
 
     /// The addresses of every member.
     pub(super) fn list(&self) -> Vec<MemberAddresses> {
-        self.members().values().map(|known| known.at.clone()).collect()
+        let (members, present) = (
+            self.members(),
+            self.present.lock().unwrap_or_else(PoisonError::into_inner),
+        );
+        present
+            .iter()
+            .filter_map(|node| Some(members.get(node)?.at.clone()))
+            .collect()
     }
 
     /// The address of every member's node port.
     pub(super) fn peers(&self) -> BTreeMap<NodeId, String> {
-        let members = self.members();
-        members
-            .iter()
-            .map(|(node, known)| (*node, known.at.peer.clone()))
-            .collect()
+        self.list().into_iter().map(|at| (at.node, at.peer)).collect()
+    }
+
+    /// Takes the members of a layout, and forgets the nodes that have left.
+    pub(super) fn set_members(&self, layout: &Layout, former: &BTreeSet<NodeId>) {
+        let present: BTreeSet<NodeId> = layout.members().iter().map(|member| member.id).collect();
+        let mut members = self.members();
+        members.retain(|node, _| !former.contains(node));
+        for &node in &present {
+            let peer = layout.address(node).unwrap_or_default().to_owned();
+            let at = MemberAddresses {
+                node,
+                peer,
+                s3: String::new(),
+                rest: String::new(),
+            };
+            members.entry(node).or_insert(AddressRecord { at, since_ms: 0 });
+        }
+        *self.present.lock().unwrap_or_else(PoisonError::into_inner) = present;
+    }
+
+    /// Notes a node that joins. A layout has only its node port, so the rest travels as a first move.
+    pub(super) fn note_joiner(&self, at: MemberAddresses) {
+        self.apply(vec![AddressRecord { at, since_ms: 1 }]);
+    }
+
+    /// Takes the moves of a stored list of members. The other members repeat what cannot be read.
+    pub(super) fn restore(&self, moves: &[u8]) {
+        self.apply(decode(moves).unwrap_or_default());
     }
 
     /// All moves since the founding as one message. `None`: no member has moved.
-    fn moves_message(&self) -> Option<Vec<u8>> {
+    pub(super) fn moves_message(&self) -> Option<Vec<u8>> {
         let members = self.members();
         let moved: Vec<&AddressRecord> = members.values().filter(|known| known.since_ms > 0).collect();
         (!moved.is_empty()).then(|| encode(&moved))
@@ -141,12 +178,10 @@ impl AddressBook {
         let mut members = self.members();
         let mut changes = Changes::default();
         for moves in moves {
-            let Some(known) = members
-                .get_mut(&moves.at.node)
-                .filter(|known| known.since_ms < moves.since_ms)
-            else {
+            let known = members.entry(moves.at.node).or_insert_with(|| moves.clone());
+            if known.since_ms >= moves.since_ms {
                 continue;
-            };
+            }
             if moves.at == known.at {
                 known.since_ms = moves.since_ms;
             } else if moves.at.node == self.me {
@@ -192,9 +227,7 @@ impl Inner {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let now = self.address_book.peers();
-        if let Some(peers) = self.peers.get() {
-            peers.set_members(peer_addresses(&now));
-        }
+        self.use_addresses(now.clone());
         now.keys().for_each(|node| self.send_moves(*node));
     }
 
@@ -238,11 +271,15 @@ impl Inner {
                 tracing::info!(member = %node, from, to = address, "a member has a new address");
             }
         }
+        self.use_addresses(now);
+    }
+
+    fn use_addresses(&self, now: BTreeMap<NodeId, String>) {
         if let Some(peers) = self.peers.get() {
             peers.set_members(peer_addresses(&now));
         }
         if let Some(gossip_socket) = self.gossip_socket.get() {
-            gossip_socket.set_addresses(&now);
+            gossip_socket.set_members(now.clone().into_iter().filter(|(node, _)| *node != self.identity.node));
         }
         self.lock_core().node.set_addresses(Arc::new(now));
     }
@@ -372,7 +409,7 @@ mod tests {
         ours.save().expect("written");
         let again = open(&scratch, None, 8);
         assert_eq!(again.list(), [at(1, 100), at(2, 200), at(3, 100)]);
-        assert_eq!(moves_message(&again), moved(200, 7));
+        assert_eq!(moves_message(&again)[..1], moved(200, 7));
     }
 
     /// The node itself knows its addresses best, even if its clock was set back or its file is

@@ -1,6 +1,6 @@
 //! The cluster as founded: the first layout, the members' addresses then, and the root key.
 //! Founding sends it to every member, and each member keeps it in `identity/layout`. To the module
-//! `founding` it is opaque.
+//! `founding` it is opaque. A node that joins later gets the cluster as of that day.
 
 use holdfast_core::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::ids::NodeId;

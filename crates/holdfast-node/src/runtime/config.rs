@@ -1,14 +1,12 @@
 //! Settings of a running node, and the reasons for which it stops by itself.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use holdfast_core::config::{COMPARE_EVERY_MS, DEAD_WAIT_MS, MESSAGE_LIFE_MS, SCRUB_EVERY_MS};
 use holdfast_store::{Options, StoreFailure};
 
 use super::MemberAddresses;
 use crate::identity::NodeIdentity;
-use crate::peer::UnauthenticatedHandler;
 
 /// Memory for bodies in transit, unless the operator sets another bound.
 pub const BODY_BYTES_MAX: u64 = 1 << 30;
@@ -31,8 +29,8 @@ pub struct RuntimeConfig {
     pub body_bytes_max: u64,
     /// What to do about a missing store. `None`: the node refuses to start.
     pub disk_lost: Option<LostDiskPolicy>,
-    /// Answers nodes that want to register. `None`: they are refused.
-    pub registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
+    /// The file with a secret that admits nodes, as a join token does. It is read at each attempt.
+    pub join_secret_file: Option<PathBuf>,
     /// Called when the node must stop.
     pub on_stop: Box<dyn Fn(StopReason) + Send + Sync>,
     /// Called each time the node becomes idle: no input for some seconds, and nothing in flight.
@@ -61,6 +59,8 @@ pub enum StopReason {
     OldCopy,
     /// The clock was far ahead while the node ran (rule S4). Restart on the same data.
     ClockWasAhead,
+    /// This node is no longer a member, and never starts again (rule G4).
+    Removed,
 }
 
 /// When the bodies of overwritten and deleted objects may be removed (rules D10, G2).

@@ -80,7 +80,12 @@ impl Inner {
                     Effect::RegistryChanged(_) => {
                         *self.registry.write().unwrap_or_else(PoisonError::into_inner) = node.registry()
                     }
-                    Effect::LayoutChanged(layout) => drop(self.layout.send_replace(layout.clone())),
+                    Effect::LayoutChanged(layout) => {
+                        self.layout.send_replace(layout.clone());
+                        if layout.role(self.identity.node).is_none() {
+                            return self.drop_clients();
+                        }
+                    }
                     _ => {}
                 }
             }
@@ -106,6 +111,7 @@ impl Inner {
                     // The client tries again, and by then the gateway has read the bucket anew.
                     *fault = WriteFault::Overloaded;
                 }
+                self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
                 match peers.send(to, head, payload) {
                     SendOutcome::Queued | SendOutcome::Down => {}
@@ -130,13 +136,14 @@ impl Inner {
             Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),
             Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
+            // `feed` has published it, and `member_changes::follow` does the rest.
             Effect::LayoutChanged(_) => {}
             // `feed` has published the new registry.
             Effect::RegistryChanged(_) => self.registry_changes.send_replace(()),
         }
     }
 
-    fn stop_by_itself(&self, reason: StopReason) {
+    pub(super) fn stop_by_itself(&self, reason: StopReason) {
         self.drop_clients();
         (self.on_stop)(reason);
     }
@@ -257,6 +264,19 @@ impl PeerReceiver for PeerEvents {
         })
     }
 
+    fn member_list(&self) -> Vec<u8> {
+        self.inner
+            .upgrade()
+            .map(|inner| inner.member_list().encode())
+            .unwrap_or_default()
+    }
+
+    fn take_member_list(&self, from: NodeId, list: &[u8]) {
+        if let Some(inner) = self.inner.upgrade() {
+            inner.take_member_list(from, list);
+        }
+    }
+
     fn up(&self, peer: &Hello) {
         tracing::info!(member = %peer.node, boot = peer.boot, "connected to a member");
         if let Some(inner) = self.inner.upgrade() {
@@ -271,8 +291,8 @@ impl PeerReceiver for PeerEvents {
 
     fn down(&self, peer: NodeId) {
         let Some(inner) = self.inner.upgrade() else { return };
-        if inner.stopping.load(Ordering::Acquire) {
-            // This node is stopping, not the peer.
+        if inner.stopping.load(Ordering::Acquire) || inner.layout().role(peer).is_none() {
+            // The peer has not failed: this node is stopping, or the peer has left.
             tracing::debug!(member = %peer, "connection closed");
             return;
         }

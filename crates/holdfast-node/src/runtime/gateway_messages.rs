@@ -125,7 +125,7 @@ impl RunningNode {
     /// because a hash of the row with the fingerprint tells rows apart as well.
     async fn prepare_row(&self, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
-        put.settings = system_settings(self.cluster().layout.members().len());
+        put.settings = system_settings(self.layout().serving().count());
         if let (RegistryEntry::Key(key), PutValue::Object { body, .. }) = (&mut row.entry, &mut put.value)
             && is_withheld(&key.secret)
         {

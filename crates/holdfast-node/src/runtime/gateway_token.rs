@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use holdfast_core::ids::NodeId;
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
 
 use super::{Inner, RunningNode, random_u128};
@@ -55,13 +56,22 @@ impl RunningNode {
         Ok(self.token_with(new))
     }
 
+    /// Returns the gateways that were asked.
+    pub(super) fn ask_gateways_to_renew(&self) -> Vec<NodeId> {
+        let Some(peers) = self.inner.peers.get() else {
+            return Vec::new();
+        };
+        let gateways = peers.renewable_gateways();
+        for gateway in &gateways {
+            peers.send(*gateway, RENEW_NOW.to_vec(), bytes::Bytes::new());
+        }
+        gateways
+    }
+
     /// Has the gateways of this node admitted anew, and waits a while for their old sessions to end.
     pub async fn renew_gateways(&self) {
         let Some(peers) = self.inner.peers.get() else { return };
-        let (old, begun) = (peers.renewable_gateways(), Instant::now());
-        for gateway in &old {
-            peers.send(*gateway, RENEW_NOW.to_vec(), bytes::Bytes::new());
-        }
+        let (old, begun) = (self.ask_gateways_to_renew(), Instant::now());
         while begun.elapsed() < RENEWED_WITHIN && peers.renewable_gateways().iter().any(|id| old.contains(id)) {
             tokio::time::sleep(RENEWED_WITHIN / 100).await;
         }

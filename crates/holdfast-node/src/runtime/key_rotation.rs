@@ -125,8 +125,10 @@ impl Inner {
 
     async fn require(self: &Arc<Self>, member: NodeId, offer: &Keyring) -> Result<(), String> {
         self.offer(member, offer).await.map_err(|why| {
-            let known = self.cluster.layout.members().iter().find(|known| known.id == member);
-            let name = known.map_or_else(|| member.to_string(), |known| known.name.clone());
+            let name = self
+                .layout()
+                .member(member)
+                .map_or_else(|| member.to_string(), |known| known.name.clone());
             format!("node {name} does not take new keys: {why}")
         })
     }

@@ -1,4 +1,4 @@
-//! The layout of a running node: reading it, changing it, and following it with the connections.
+//! The layout of a running node: reading it and changing it.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};

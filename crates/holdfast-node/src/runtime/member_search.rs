@@ -57,7 +57,9 @@ impl RunningNode {
                     missing.push(address);
                 }
             }
-            if reached.len() > missing.len() {
+            let layout = self.layout();
+            let is_reached = |id: &_| *id == self.node() || peers.is_up(*id);
+            if 2 * layout.voters().filter(is_reached).count() > layout.voters().count() {
                 return Ok(());
             }
             if Instant::now() >= until {

@@ -20,8 +20,11 @@ mod gateway_token;
 mod key_rotation;
 mod layouts;
 mod local_chunks;
+mod member_changes;
+mod member_list;
 mod member_search;
 mod membership;
+mod node_admission;
 mod node_certificate;
 mod requests;
 mod shutdown;
@@ -37,6 +40,7 @@ pub use shutdown::StopError;
 pub use start_error::StartError;
 
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
@@ -48,7 +52,7 @@ use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
 use holdfast_core::ids::{ActorId, NodeId};
 use holdfast_core::layout::Layout;
-use holdfast_core::node::{Load, Node};
+use holdfast_core::node::{Load, Node, stored_layout};
 use holdfast_core::registry::Registry;
 use holdfast_core::request::Answer;
 use holdfast_core::storage::Storage;
@@ -58,9 +62,11 @@ use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 
 use crate::client::{ClusterClient, ClusterClientConfig, WeakClusterClient, context_key};
 use crate::gossip::GossipSocket;
-use crate::identity::{NodeIdentity, StoreHistory, record_store_history, store_history};
-use crate::peer::{self, PeerConnections, UnauthenticatedHandler};
+use crate::identity::{NodeIdentity, StoreHistory, is_removed, record_removal, record_store_history, store_history};
+use crate::peer::{self, PeerConnections};
 use address_book::{AddressBook, peer_addresses};
+use member_changes::Departure;
+use member_list::MemberList;
 
 /// Requests in flight. Further ones are refused as overloaded (promise P8).
 const REQUESTS_MAX: usize = 8_192;
@@ -100,6 +106,10 @@ struct Inner {
     /// Unreadable registry rows that the log has reported.
     entries_unreadable: AtomicU64,
     cluster: ClusterSpec,
+    data: PathBuf,
+    /// Follows `layout` a moment later.
+    member_list: Mutex<MemberList>,
+    departure: watch::Sender<Departure>,
     address_book: Arc<AddressBook>,
     identity: NodeIdentity,
     keys: Arc<key_rotation::NodeKeys>,
@@ -133,16 +143,14 @@ impl RunningNode {
         let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
         let keys = key_rotation::NodeKeys::load(config.data.clone(), &config.identity)?;
         let completions = Arc::new(driver::StoreEvents::default());
-        let directory = config.data.join("store");
-        let had = store_history(&config.data).map_err(StartError::Identity)?;
-        if had == StoreHistory::Present && config.disk_lost.is_none() && !holdfast_store::store_exists(&directory) {
-            return Err(StartError::StoreMissing(directory));
-        }
-        let mut engine = Engine::open(&directory, config.store, completions.clone()).map_err(StartError::Store)?;
+        let (mut engine, had) = open_store(&config.data, config.store, config.disk_lost, completions.clone())?;
+        let member_list = newest_members(&config.data, me, &cluster.layout, &engine)?;
+        address_book.restore(&member_list.moves);
+        address_book.set_members(&member_list.layout, &member_list.former);
         let core_config = NodeConfig {
             cluster: config.identity.cluster,
             node: config.identity.node,
-            layout: Arc::new(cluster.layout.clone()),
+            layout: member_list.layout.clone(),
             fresh_actor: ActorId(random_u64()),
             started_ms: now_ms,
             is_disk_lost: had != StoreHistory::Never,
@@ -182,6 +190,9 @@ impl RunningNode {
             next_token: AtomicU64::new(1),
             cluster,
             address_book,
+            data: config.data,
+            member_list: Mutex::new(member_list),
+            departure: watch::Sender::new(Departure::HasData),
             identity: config.identity,
             keys,
             timer: timer::WakeupTimer::default(),
@@ -195,6 +206,7 @@ impl RunningNode {
             on_idle: config.on_idle,
         });
         inner.log_unreadable_rows(entries_unreadable);
+        let layouts = inner.layout.subscribe();
         completions.attach(&inner);
         let address = listener.local_addr();
         let address = address.map_err(StartError::NodePort)?;
@@ -211,7 +223,8 @@ impl RunningNode {
         );
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
-        inner.connect(actor, boot, listener, config.registration_handler);
+        tokio::spawn(member_changes::follow(Arc::downgrade(&inner), layouts));
+        inner.connect(actor, boot, listener, config.join_secret_file);
         let node = Self { inner, client };
         tokio::spawn(key_rotation::resume(Arc::downgrade(&node.inner), node.keyring()));
         Ok(node)
@@ -292,7 +305,7 @@ impl Inner {
         actor: ActorId,
         boot: u64,
         listener: Arc<TcpListener>,
-        registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
+        join_secret_file: Option<PathBuf>,
     ) {
         let config = peer::PeerConfig {
             credentials: self.identity.credentials(),
@@ -301,7 +314,7 @@ impl Inner {
             format_levels: (1, holdfast_core::wire::FORMAT_LEVEL),
             members: peer_addresses(&self.address_book.peers()),
             limits: peer::PeerLimits::default(),
-            registration_handler,
+            registration_handler: Some(node_admission::handler(self, join_secret_file)),
             gateway_handler: Some(gateway_token::admission(Arc::downgrade(self))),
         };
         let receiver = Arc::new(driver::PeerEvents::new(self));
@@ -320,6 +333,42 @@ impl Inner {
     fn lock_core(&self) -> std::sync::MutexGuard<'_, Core> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn open_store(
+    data: &Path,
+    options: holdfast_store::Options,
+    disk_lost: Option<LostDiskPolicy>,
+    completions: Arc<driver::StoreEvents>,
+) -> Result<(Engine, StoreHistory), StartError> {
+    if is_removed(data) {
+        return Err(StartError::Removed);
+    }
+    let directory = data.join("store");
+    let had = store_history(data).map_err(StartError::Identity)?;
+    if had == StoreHistory::Present && disk_lost.is_none() && !holdfast_store::store_exists(&directory) {
+        return Err(StartError::StoreMissing(directory));
+    }
+    Ok((
+        Engine::open(&directory, options, completions).map_err(StartError::Store)?,
+        had,
+    ))
+}
+
+/// The store has a newer layout than the identity directory if the last run ended between the two writes.
+fn newest_members(data: &Path, me: NodeId, first: &Layout, engine: &Engine) -> Result<MemberList, StartError> {
+    let mut list = MemberList::load(data, first).map_err(StartError::Identity)?;
+    if stored_layout(engine)
+        .map_err(|_| StartError::NodeState)?
+        .is_some_and(|stored| list.advance(stored))
+    {
+        list.save(data).map_err(StartError::Identity)?;
+    }
+    if list.layout.role(me).is_none() {
+        record_removal(data).map_err(StartError::Identity)?;
+        return Err(StartError::Removed);
+    }
+    Ok(list)
 }
 
 /// A random number from the operating system.

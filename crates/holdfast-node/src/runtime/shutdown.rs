@@ -184,7 +184,7 @@ mod tests {
                 repair_intervals: Default::default(),
                 body_bytes_max: BODY_BYTES_MAX,
                 disk_lost: None,
-                registration_handler: None,
+                join_secret_file: None,
                 on_stop: Box::new(|_| {}),
                 on_idle: Box::new(|| {}),
             }

@@ -21,6 +21,8 @@ pub enum StartError {
     Identity(IdentityError),
     /// The node's own state in its store cannot be read.
     NodeState,
+    /// This node is no longer a member (rule G4).
+    Removed,
     /// The disk did not confirm its first write.
     Sync(StoreFailure),
     /// The socket of the node port cannot be used.
@@ -64,7 +66,11 @@ impl StartError {
                  with --disk-lost=fill: it is refilled from the other nodes"
             }
             Self::Sync(failure) => failure.advice(),
-            Self::NodePort(_) => "start this node again",
+            Self::Removed => {
+"disable its service. To use this machine again, move the data directory away and start with --join and \
+                 a token from `holdfast cluster token`"
+}
+Self::NodePort(_) => "start this node again",
             Self::Gossip { .. } => {
                 "stop what listens there (see `ss -lunp`), or choose another port with --node-bind: a node needs its \
                  node port for both TCP and UDP"
@@ -85,6 +91,10 @@ impl std::fmt::Display for StartError {
             Self::StoreMissing(path) => {
                 write!(f, "{} is missing, though this node had a store", path.display())
             }
+            Self::Removed => write!(
+                f,
+                "this node was removed from its cluster, and its data are no longer used"
+            ),
             Self::NodeState => write!(f, "the node's own state in its store cannot be read"),
             Self::Credentials(error) => write!(f, "{error}"),
             Self::Gossip { address, error } => write!(f, "cannot open the UDP port {address}: {error}"),

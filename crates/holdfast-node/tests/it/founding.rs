@@ -3,12 +3,12 @@
 use crate::cluster::{TestDirectory, describe, listener};
 use holdfast_node::founding::{
     CredentialSource, FoundConfig, FoundedMember, Founder, FoundingError, JoinConfig, JoinToken, NodeDescription,
-    RegisteredWith, Registration, Seeds, SettingsError, found_alone, join, resume_registrar,
+    RegisteredWith, Registration, Seeds, SettingsError, found_alone, join,
 };
 use holdfast_node::identity::NodeIdentity;
-use holdfast_node::peer::{Hello, PeerConfig, PeerConnections, PeerLimits, PeerReceiver, UnauthenticatedHandler};
+use holdfast_node::runtime::{ClusterSpec, RootKey, RunningNode, RuntimeConfig};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,12 +16,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-#[expect(clippy::unnecessary_wraps, reason = "others refuse")]
-fn payload(members: &[Registration]) -> Result<Vec<u8>, SettingsError> {
-    Ok(members
-        .iter()
-        .flat_map(|member| member.description.name.bytes())
-        .collect())
+pub fn payload(members: &[Registration]) -> Result<Vec<u8>, SettingsError> {
+    let (id, secret) = ("ROOT".to_owned(), "secret".to_owned());
+    Ok(ClusterSpec::found(members, 4, RootKey { id, secret })?.encode())
 }
 
 fn open(data: &Path, nodes: usize, address: SocketAddr) -> Founder {
@@ -34,7 +31,7 @@ fn open(data: &Path, nodes: usize, address: SocketAddr) -> Founder {
     .expect("founder")
 }
 
-type Running = JoinHandle<Result<(FoundedMember, Arc<dyn UnauthenticatedHandler>), FoundingError>>;
+type Running = JoinHandle<Result<FoundedMember, FoundingError>>;
 
 fn run(founder: Founder, listener: Arc<TcpListener>) -> Running {
     tokio::spawn(founder.run(listener, payload))
@@ -53,30 +50,17 @@ async fn soon<T>(result: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(30), result).await.expect("in time")
 }
 
-struct NoPeers;
-
-impl PeerReceiver for NoPeers {
-    fn message(&self, _: holdfast_core::ids::NodeId, _: bytes::Bytes, _: bytes::Bytes) {}
-    fn up(&self, _: &Hello) {}
-    fn down(&self, _: holdfast_core::ids::NodeId) {}
-}
-
-pub fn serve(
-    founding: &FoundedMember,
-    registration_handler: Arc<dyn UnauthenticatedHandler>,
+pub async fn serve(
+    data: &Path,
+    founded: &FoundedMember,
+    join_secret_file: Option<PathBuf>,
     listener: Arc<TcpListener>,
-) -> PeerConnections {
-    let config = PeerConfig {
-        credentials: founding.identity.credentials(),
-        actor: holdfast_core::ids::ActorId(1),
-        boot: 1,
-        format_levels: (1, 1),
-        members: founding.peers(),
-        limits: PeerLimits::default(),
-        registration_handler: Some(registration_handler),
-        gateway_handler: None,
+) -> RunningNode {
+    let config = RuntimeConfig {
+        join_secret_file,
+        ..crate::registry::config(data.to_owned(), founded.identity.clone())
     };
-    PeerConnections::start(config, listener, Arc::new(NoPeers)).expect("start")
+    RunningNode::start(config, listener).await.expect("starts")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,7 +84,7 @@ async fn three_nodes_found_a_cluster_though_one_comes_late() {
         token,
         describe("b", "127.0.0.1:2"),
     )));
-    let (founder, _answers) = soon(founding).await.expect("task").expect("founding");
+    let founder = soon(founding).await.expect("task").expect("founding");
     let first = soon(first).await.expect("task").expect("join");
     let late = soon(late).await.expect("task").expect("join");
     let mut names: Vec<&str> = founder
@@ -110,7 +94,7 @@ async fn three_nodes_found_a_cluster_though_one_comes_late() {
         .collect();
     assert_eq!(
         founder.identity.layout,
-        names.concat().as_bytes(),
+        payload(&founder.members).expect("composed"),
         "composed of all, once"
     );
     assert_eq!(names[0], "founder");
@@ -201,9 +185,9 @@ async fn both_sides_may_be_killed_and_ids_stay() {
         token,
         describe("b", "127.0.0.1:2"),
     )));
-    let (founding, answers) = soon(running).await.expect("task").expect("founding");
+    let founding = soon(running).await.expect("task").expect("founding");
     // The first node was registered before the kill, so the founding did not wait for its return.
-    let _peers = serve(&founding, answers, listener);
+    let _peers = serve(&founder_data, &founding, None, listener).await;
     let first = soon(joiner).await.expect("task").expect("join");
     soon(last).await.expect("task").expect("join");
     assert_eq!(founding.members.len(), 3);
@@ -231,18 +215,12 @@ async fn a_lost_answer_is_repeated_and_unknown_nodes_are_refused() {
     )))
     .await
     .expect("join");
-    let (founding, answers) = soon(running).await.expect("task").expect("founding");
-    drop(answers);
+    let founding = soon(running).await.expect("task").expect("founding");
     // As if the node had been killed before it could write its identity: only its key is left.
     let key = std::fs::read(joiner_data.join("identity/node.key")).expect("key");
     std::fs::remove_dir_all(joiner_data.join("identity")).expect("remove");
     std::fs::write(joiner_data.join("identity.joining"), key).expect("write");
-    // The founder is restarted, too.
-    let answers = resume_registrar(&founder_data, None)
-        .expect("load")
-        .expect("the founder has answers");
-    assert!(resume_registrar(&joiner_data, None).expect("load").is_none());
-    let peers = serve(&founding, answers, listener);
+    let peers = serve(&founder_data, &founding, None, listener).await;
     let again = soon(join(joining(
         &joiner_data,
         address,
@@ -252,8 +230,8 @@ async fn a_lost_answer_is_repeated_and_unknown_nodes_are_refused() {
     .await
     .expect("join");
     assert_eq!(
-        (again.identity.node, again.members),
-        (joined.identity.node, joined.members)
+        (again.identity.node, again.identity.layout),
+        (joined.identity.node, joined.identity.layout)
     );
     let stranger = soon(join(joining(
         &scratch.directory("x"),
@@ -265,7 +243,7 @@ async fn a_lost_answer_is_repeated_and_unknown_nodes_are_refused() {
     let Err(FoundingError::Refused(reason)) = stranger else {
         panic!("{stranger:?}")
     };
-    assert!(reason.contains("cannot take new nodes yet"), "{reason}");
+    assert!(reason.contains("holdfast cluster token"), "{reason}");
     drop(peers);
 }
 
@@ -373,7 +351,7 @@ fn a_single_node_is_founded_without_a_network() {
     let scratch = TestDirectory::new();
     let data = scratch.directory("f");
     let founding = found_alone(&data, describe("me", "127.0.0.1:9002"), payload).expect("founding");
-    assert_eq!(founding.identity.layout, b"me");
+    assert_eq!(founding.identity.layout, payload(&founding.members).expect("composed"));
     let stored = NodeIdentity::load(&data).expect("load").expect("there");
     assert_eq!(stored.node, founding.identity.node);
 }

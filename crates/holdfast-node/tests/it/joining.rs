@@ -2,11 +2,11 @@
 //! later, a shared secret, and a founder that restarts in between.
 
 use crate::cluster::{TestDirectory, describe, listener};
+use crate::founding::{payload, serve};
 use holdfast_node::founding::{
-    CredentialSource, FoundConfig, FoundedMember, Founder, FoundingError, JoinConfig, RegisteredWith, Registration,
-    Seeds, SettingsError, SharedSecret, join, resume_registrar,
+    CredentialSource, FoundConfig, FoundedMember, Founder, FoundingError, JoinConfig, RegisteredWith, Seeds,
+    SharedSecret, join,
 };
-use holdfast_node::peer::UnauthenticatedHandler;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,15 +18,7 @@ use tokio::time::{sleep, timeout};
 const SECRET: &str = "3b6f3c4bb1b0d5ce4d0a5f6a9b0e1c22";
 const OTHER: &str = "ffffffffffffffffffffffffffffffff";
 
-#[expect(clippy::unnecessary_wraps, reason = "others refuse")]
-fn payload(members: &[Registration]) -> Result<Vec<u8>, SettingsError> {
-    Ok(members
-        .iter()
-        .flat_map(|member| member.description.name.bytes())
-        .collect())
-}
-
-type Running = JoinHandle<Result<(FoundedMember, Arc<dyn UnauthenticatedHandler>), FoundingError>>;
+type Running = JoinHandle<Result<FoundedMember, FoundingError>>;
 
 fn open(data: &Path, nodes: usize, address: SocketAddr, secret: Option<&str>) -> Founder {
     Founder::open(FoundConfig {
@@ -86,7 +78,7 @@ async fn nodes_may_start_in_any_order_and_wait_for_seeds_and_secret() {
     sleep(Duration::from_millis(300)).await;
     assert!(!founding.is_finished(), "nobody can know where the founder is");
     std::fs::write(&seeds_file, format!("# the founder\n{address}\n")).expect("writes");
-    let (founded, _answers) = soon(founding).await.expect("task").expect("founding");
+    let founded = soon(founding).await.expect("task").expect("founding");
     for (node, data) in [(a, "a"), (b, "b")] {
         let joined = soon(node).await.expect("task").expect("join");
         assert_eq!(joined.members, founded.members);
@@ -164,40 +156,14 @@ async fn the_founder_may_restart_during_and_after_the_founding() {
     let b = joins(&scratch.directory("b"), "b", &address.to_string(), by_secret());
     // The founder may found the cluster before `a` has returned, because `a` is registered. Then
     // `a` gets its answer later.
-    let (founded, answers) = soon(running).await.expect("task").expect("founding");
-    drop(answers);
-    let secret = SharedSecret::parse(SECRET.as_bytes()).expect("a secret");
-    let answers = resume_registrar(&founder_data, Some(&secret))
-        .expect("load")
-        .expect("answers");
-    let _peers = crate::founding::serve(&founded, answers, listener);
+    let founded = soon(running).await.expect("task").expect("founding");
+    let _node = serve(&founder_data, &founded, Some(secret_file.clone()), listener).await;
     for joined in [a, b] {
         assert_eq!(
-            soon(joined).await.expect("task").expect("join").members,
-            founded.members
+            soon(joined).await.expect("task").expect("join").identity.layout,
+            founded.identity.layout
         );
     }
-}
-
-/// After the founding, the secret gives no access. Only the owner of a member's key is told
-/// anything.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_secret_alone_gives_no_access_after_the_founding() {
-    let scratch = TestDirectory::new();
-    let (listener, address) = listener().await;
-    let secret_file = scratch.directory("files").join("secret");
-    std::fs::write(&secret_file, SECRET).expect("writes");
-    let by_secret = || CredentialSource::SecretFile(secret_file.clone());
-    let running = found(&scratch.directory("f"), 2, &listener, address);
-    let a = joins(&scratch.directory("a"), "a", &address.to_string(), by_secret());
-    let (founded, answers) = soon(running).await.expect("task").expect("founding");
-    soon(a).await.expect("task").expect("join");
-    let _peers = crate::founding::serve(&founded, answers, listener);
-    let stranger = soon(joins(&scratch.directory("x"), "x", &address.to_string(), by_secret())).await;
-    let Err(FoundingError::Refused(reason)) = stranger.expect("task") else {
-        panic!("it was let in");
-    };
-    assert!(reason.contains("does not know this node"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

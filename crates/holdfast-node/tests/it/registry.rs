@@ -86,7 +86,7 @@ pub fn config(data: PathBuf, identity: NodeIdentity) -> RuntimeConfig {
         identity,
         addresses: None,
         store: holdfast_store::Options::default(),
-        registration_handler: None,
+        join_secret_file: None,
         body_bytes_max: holdfast_node::runtime::BODY_BYTES_MAX,
         disk_lost: None,
         on_stop: Box::new(|why| panic!("{why:?}")),

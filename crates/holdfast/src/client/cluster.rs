@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::byte_size::show_bytes;
 use crate::client::connection::RestArgs;
 use crate::client::free_space;
+use crate::client::join_token;
 use crate::client::print::{Printer, escape_control, table};
 use crate::client::rest::{RestClient, list, number, text};
 use crate::client::uri::HfUri;
@@ -23,6 +24,11 @@ pub enum ClusterCommand {
     /// Say in one sentence how the cluster is. Exit code 4 if a node, disk, clock or certificate has
     /// failed, 1 if data may be lost
     Status {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Print a token with which new nodes join. It is valid for a day
+    Token {
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -67,6 +73,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
     match command {
         ClusterCommand::Members { rest } => members(&rest, json).await,
         ClusterCommand::Status { rest } => status(&rest, json).await,
+        ClusterCommand::Token { rest } => join_token::run(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
         ClusterCommand::Maintenance { node, off, rest } => maintenance(&rest, &node, !off, json).await,

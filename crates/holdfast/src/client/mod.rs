@@ -23,6 +23,7 @@ pub mod env;
 pub mod file_tree;
 pub mod free_space;
 pub mod health;
+mod join_token;
 pub mod key;
 pub mod key_rights;
 pub mod list;

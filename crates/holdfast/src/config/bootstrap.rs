@@ -137,8 +137,8 @@ fn credential(settings: &NodeSettings) -> Result<Credential, Failure> {
             MAKE_SECRET,
         )),
         (None, _, None) => Err(Failure::usage(
-            "--join needs the founder's join token, or a secret that all nodes share",
-            "add --token with the content of DIR/join-token on the founder; or --token-file or --cluster-secret-file",
+            "--join needs a join token, or a secret that all nodes share",
+            "add --token from `holdfast cluster token`, or from DIR/join-token on a founder; or --token-file or --cluster-secret-file",
         )),
         (Some(_), Some(_), _) => Err(Failure::usage(
             "--token, --token-file and --cluster-secret-file exclude each other",

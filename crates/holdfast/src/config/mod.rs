@@ -84,6 +84,8 @@ pub struct ServerConfig {
     pub bootstrap: BootstrapMode,
     /// Where a member looks for members that have moved.
     pub seeds: Option<Seeds>,
+    /// A member admits nodes that know the secret in this file.
+    pub join_secret_file: Option<PathBuf>,
     /// One command describes a whole store, as `docker run` does: it gives a root key, and neither
     /// a configuration file nor an address for other nodes.
     pub is_standalone: bool,
@@ -128,6 +130,7 @@ pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
         Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
         resolved => resolved?,
     };
+    config.join_secret_file.clone_from(&settings.cluster_secret_file);
     match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
         Ok(seeds) => config.seeds = seeds,
         Err(why) => warnings.push(format!("--join is ignored: {why}")),

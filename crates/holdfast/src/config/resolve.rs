@@ -77,6 +77,7 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         first_buckets: first_buckets(&settings)?,
         first_key: first_key(&settings)?,
         seeds: None,
+        join_secret_file: None,
         is_standalone: false,
         warnings,
         bootstrap,

@@ -40,7 +40,7 @@ pub struct NodeSettings {
     /// the founding, a node that reaches no majority at its start looks for members here.
     #[arg(long, env = "HOLDFAST_JOIN", value_name = "SEEDS", help_heading = "Cluster")]
     pub join: Option<String>,
-    /// Join token, from the file join-token in the founder's data directory
+    /// Join token, from `holdfast cluster token`, or from the file join-token of a founder that waits
     #[arg(
         long,
         env = "HOLDFAST_TOKEN",

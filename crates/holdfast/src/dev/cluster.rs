@@ -59,19 +59,7 @@ pub struct DevCluster {
 impl DevState {
     /// A new cluster, with new keys.
     pub fn new(nodes: usize, port_base: u16, tls: bool, unsafe_no_sync: bool) -> Result<Self, Failure> {
-        if !(1..=NODES_MAX).contains(&nodes) {
-            return Err(Failure::usage(
-                format!("a cluster of {nodes} nodes cannot be started"),
-                format!("choose 1 to {NODES_MAX} --nodes"),
-            ));
-        }
-        let last = usize::from(port_base) + usize::from(PORTS_PER_NODE) * nodes;
-        if port_base == 0 || last > usize::from(u16::MAX) {
-            return Err(Failure::usage(
-                format!("there are not enough ports above {port_base} for {nodes} nodes"),
-                "choose a lower --port-base",
-            ));
-        }
+        check_size(nodes, port_base)?;
         Ok(Self {
             version: 1,
             nodes,
@@ -107,6 +95,23 @@ impl DevState {
     pub fn scheme(&self) -> &'static str {
         if self.tls { "https" } else { "http" }
     }
+}
+
+fn check_size(nodes: usize, port_base: u16) -> Result<(), Failure> {
+    if !(1..=NODES_MAX).contains(&nodes) {
+        return Err(Failure::usage(
+            format!("a cluster of {nodes} nodes cannot be started"),
+            format!("choose 1 to {NODES_MAX} --nodes"),
+        ));
+    }
+    let last = usize::from(port_base) + usize::from(PORTS_PER_NODE) * nodes;
+    if port_base == 0 || last > usize::from(u16::MAX) {
+        return Err(Failure::usage(
+            format!("there are not enough ports above {port_base} for {nodes} nodes"),
+            "choose a lower --port-base",
+        ));
+    }
+    Ok(())
 }
 
 /// A line for the configuration file, if the server would accept it. A value that is not TOML is
@@ -188,14 +193,25 @@ impl DevCluster {
             dir: absolute(dir)?,
             state,
         };
-        let text = serde_json::to_string_pretty(&cluster.state).map_err(|error| {
+        cluster.save()?;
+        Ok(cluster)
+    }
+
+    /// Makes room for one more node, and returns its number.
+    pub fn grow(&mut self) -> Result<usize, Failure> {
+        check_size(self.state.nodes + 1, self.state.port_base)?;
+        self.state.nodes += 1;
+        Ok(self.state.nodes - 1)
+    }
+
+    pub fn save(&self) -> Result<(), Failure> {
+        let text = serde_json::to_string_pretty(&self.state).map_err(|error| {
             Failure::new(
                 format!("the description of the cluster cannot be written: {error}"),
                 "report this as a bug",
             )
         })?;
-        write_secret(&cluster.dir.join("dev.json"), &text)?;
-        Ok(cluster)
+        write_secret(&self.dir.join("dev.json"), &text)
     }
 
     pub fn node(&self, index: usize) -> DevNode {
@@ -210,8 +226,12 @@ impl DevCluster {
         }
     }
 
+    /// Without the nodes that have left the cluster.
     pub fn nodes(&self) -> Vec<DevNode> {
-        (0..self.state.nodes).map(|index| self.node(index)).collect()
+        (0..self.state.nodes)
+            .map(|index| self.node(index))
+            .filter(|node| !node.has_left())
+            .collect()
     }
 
     pub fn s3_endpoint(&self, node: &DevNode) -> String {

@@ -17,21 +17,24 @@ pub fn write(path: &Path, cluster: &DevCluster, pids: &[i32]) -> Result<(), Fail
     write_secret(&cluster.dir.join(PATH_FILE), &absolute(path)?.to_string_lossy())
 }
 
-/// Writes the process that each node had last into the environment file, and keeps the other lines.
+/// Writes the endpoints and last process of each node into the environment file, and keeps the other lines.
 /// A file that was removed, or that another cluster has written since, is left alone.
 pub fn update_pids(cluster: &DevCluster) -> Result<(), Failure> {
     let path = std::fs::read_to_string(cluster.dir.join(PATH_FILE)).unwrap_or_default();
     let old = std::fs::read_to_string(&path).unwrap_or_default();
-    let old_line = old.lines().find(|line| line.starts_with("export HOLDFAST_PIDS="));
-    let pid = |node: &DevNode| Some(node.last_process()?.pid.to_string());
-    let pids: Option<Vec<String>> = cluster.nodes().iter().map(pid).collect();
-    match (old_line, pids) {
-        (Some(old_line), Some(pids)) if old.contains(&cluster.state.access_key) => {
-            let new_line = format!("export HOLDFAST_PIDS={}", pids.join(","));
-            write_secret(Path::new(&path), &old.replacen(old_line, &new_line, 1))
+    let pid = |node: &DevNode| Some(node.last_process()?.pid);
+    let pids: Option<Vec<i32>> = cluster.nodes().iter().map(pid).collect();
+    let Some(pids) = pids.filter(|_| old.contains(&cluster.state.access_key)) else {
+        return Ok(());
+    };
+    let (new, mut updated) = (text(cluster, &pids), old.clone());
+    for name in ["PIDS", "S3_ENDPOINTS", "REST_ENDPOINTS"] {
+        let is_it = |line: &&str| line.starts_with(&format!("export HOLDFAST_{name}="));
+        if let Some((old_line, new_line)) = old.lines().find(is_it).zip(new.lines().find(is_it)) {
+            updated = updated.replacen(old_line, new_line, 1);
         }
-        _ => Ok(()),
     }
+    write_secret(Path::new(&path), &updated)
 }
 
 fn text(cluster: &DevCluster, pids: &[i32]) -> String {

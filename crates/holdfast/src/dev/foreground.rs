@@ -65,7 +65,7 @@ async fn run_in(dir: &Path, args: &StartArgs, temporary: bool, json: bool) -> Re
     let mut interrupted = StopSignals::listen()?;
     print_note(
         json,
-        format_args!("starting {} nodes in {}", cluster.state.nodes, cluster.dir.display()),
+        format_args!("starting {} nodes in {}", cluster.nodes().len(), cluster.dir.display()),
     );
     let mut started = tokio::select! {
         started = start::all(&cluster) => started?,
@@ -264,6 +264,10 @@ async fn watch_nodes(cluster: &DevCluster, started: &mut [StartedNode], mut inte
             Some((node, status)) = ended.recv() => {
                 if json {
                     eprintln!("{}", json!({ "node": node.index, "ended": status.to_string() }));
+                    continue;
+                }
+                if node.has_left() {
+                    eprintln!("{} has left the cluster", node.name());
                     continue;
                 }
                 eprintln!("{} ended ({status}); see its log: {}", node.name(), node.log().display());

@@ -55,6 +55,11 @@ pub enum DevCommand {
         #[arg(long, value_name = "WHAT")]
         disk_lost: Option<LostDiskAction>,
     },
+    /// Start a further node, which joins as a spare
+    AddNode {
+        #[command(flatten)]
+        data: DataArgs,
+    },
     /// Show which nodes run and are ready
     Status {
         #[command(flatten)]
@@ -108,6 +113,7 @@ pub fn run(dev: DevArgs, json: bool) -> Result<(), Failure> {
         Some(DevCommand::StartNode { node, data, disk_lost }) => {
             runtime.block_on(start::one(&data.data, node, disk_lost, json))
         }
+        Some(DevCommand::AddNode { data }) => runtime.block_on(start::further(&data.data, json)),
         Some(DevCommand::Status { data }) => runtime.block_on(status::run(&data.data, json)),
     }
 }

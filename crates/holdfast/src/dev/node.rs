@@ -19,7 +19,7 @@ pub struct DevNode {
 pub enum BootstrapRole<'a> {
     Founder,
     Joiner {
-        /// Node port of the founder.
+        /// Node port of the founder, or of a member.
         founder: u16,
         token: &'a str,
     },
@@ -51,6 +51,10 @@ impl DevNode {
 
     pub fn is_member(&self) -> bool {
         holdfast_node::identity::directory(&self.data()).exists()
+    }
+
+    pub fn has_left(&self) -> bool {
+        holdfast_node::identity::is_removed(&self.data())
     }
 
     pub fn write_config(&self, cluster: &DevCluster, part: &BootstrapRole<'_>) -> Result<(), Failure> {

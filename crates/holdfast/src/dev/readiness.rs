@@ -1,4 +1,4 @@
-//! Asks the nodes of a test cluster whether they are ready.
+//! Asks the nodes of a test cluster whether they are ready, and for a join token.
 
 use std::fmt;
 use std::time::Duration;
@@ -52,6 +52,18 @@ impl ReadinessProbe {
             }
             Err(_) => Err(ReadinessError("no answer".to_owned())),
         }
+    }
+
+    /// `None` if the node does not serve.
+    pub async fn join_token(&self, cluster: &DevCluster, node: &DevNode) -> Option<String> {
+        let url = format!("{}/v1/cluster/join-token", cluster.rest_endpoint(node));
+        let request = self
+            .http
+            .post(url)
+            .bearer_auth(&cluster.state.admin_token)
+            .timeout(Duration::from_secs(5));
+        let answer = serde_json::from_slice(&request.send().await.ok()?.bytes().await.ok()?).ok()?;
+        crate::client::rest::text(&answer, "token").map(str::to_owned)
     }
 
     /// Waits until a node is ready or its process has ended.

@@ -34,7 +34,9 @@ pub struct StartedNode {
 
 /// Starts all nodes that do not run, and waits until all are ready.
 pub async fn all(cluster: &DevCluster) -> Result<Vec<StartedNode>, Failure> {
-    let running: Vec<_> = cluster.nodes().into_iter().map(|node| (node.process(), node)).collect();
+    let mut running: Vec<_> = cluster.nodes().into_iter().map(|node| (node.process(), node)).collect();
+    // Members admit the others.
+    running.sort_by_key(|(_, node)| !node.is_member());
     for (_, node) in running.iter().filter(|(process, _)| process.is_none()) {
         check_ports(node)?;
     }
@@ -56,10 +58,14 @@ pub async fn all(cluster: &DevCluster) -> Result<Vec<StartedNode>, Failure> {
     }
     let health = ReadinessProbe::new(cluster)?;
     for entry in &started {
-        if let Err(failure) = health.wait(cluster, &entry.node, &entry.process).await {
+        if let Err(failure) = health.wait(cluster, &entry.node, &entry.process).await
+            && !entry.node.has_left()
+        {
             return Err(stop_started(started, failure));
         }
     }
+    started.retain(|entry| !entry.node.has_left());
+    started.sort_by_key(|entry| entry.node.index);
     Ok(started)
 }
 
@@ -81,18 +87,37 @@ pub async fn one(dir: &Path, index: usize, disk_lost: Option<LostDiskAction>, js
         ));
     }
     check_ports(&node)?;
-    let started = start_node(&cluster, node, &mut None, disk_lost).await?;
+    report_when_ready(&cluster, start_node(&cluster, node, &mut None, disk_lost).await?, json).await
+}
+
+/// `dev add-node`.
+pub async fn further(dir: &Path, json: bool) -> Result<(), Failure> {
+    let _lock = DevLock::take(&DevCluster::existing(dir)?.dir)?;
+    let mut cluster = DevCluster::existing(dir)?;
+    let index = cluster.grow()?;
+    let node = cluster.node(index);
+    check_ports(&node)?;
+    let started = start_node(&cluster, node.clone(), &mut None, None).await?;
+    cluster.save()?;
+    report_when_ready(&cluster, started, json).await?;
+    if !json {
+        eprintln!("It is a spare. To give it data: holdfast cluster add {}", node.name());
+    }
+    Ok(())
+}
+
+async fn report_when_ready(cluster: &DevCluster, started: StartedNode, json: bool) -> Result<(), Failure> {
     // This comes before the wait, because the process stays even if it does not become ready.
-    env_file::update_pids(&cluster)
+    env_file::update_pids(cluster)
         .map_err(|failure| failure.changes(Changes::Partial("the node was started".to_owned())))?;
-    ReadinessProbe::new(&cluster)?
-        .wait(&cluster, &started.node, &started.process)
+    ReadinessProbe::new(cluster)?
+        .wait(cluster, &started.node, &started.process)
         .await?;
     let mut out = Printer::new(json);
     let (name, pid) = (started.node.name(), started.process.pid);
     out.line(
         format!("{name} runs as process {pid}"),
-        || json!({ "node": index, "pid": pid }),
+        || json!({ "node": started.node.index, "pid": pid }),
     )?;
     out.finish()
 }
@@ -105,9 +130,13 @@ async fn start_node(
     disk_lost: Option<LostDiskAction>,
 ) -> Result<StartedNode, Failure> {
     let founder = cluster.node(0);
-    let is_founder = node.index == 0 && !node.is_member();
+    let is_founded = cluster.nodes().iter().any(DevNode::is_member);
+    let is_founder = node.index == 0 && !node.is_member() && !is_founded;
     if node.is_member() {
         node.write_config(cluster, &BootstrapRole::Member)?;
+    } else if is_founded && token.is_none() {
+        let (founder, token) = ask_for_token(cluster).await?;
+        node.write_config(cluster, &BootstrapRole::Joiner { founder, token: &token })?;
     } else if is_founder {
         // If founding was interrupted before, the founder writes the same token again.
         node.write_config(cluster, &BootstrapRole::Founder)?;
@@ -129,6 +158,25 @@ async fn start_node(
         *token = Some(wait_for_token(&started).await?);
     }
     Ok(started)
+}
+
+/// The node port of a member that serves, and a join token.
+async fn ask_for_token(cluster: &DevCluster) -> Result<(u16, String), Failure> {
+    let (probe, until) = (ReadinessProbe::new(cluster)?, Instant::now() + TOKEN_WITHIN);
+    let mut members = cluster.nodes();
+    members.retain(|node| node.process().is_some());
+    while !members.is_empty() && Instant::now() < until {
+        for member in &members {
+            if let Some(token) = probe.join_token(cluster, member).await {
+                return Ok((member.node_port, token));
+            }
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Err(Failure::new(
+        "no member of the cluster answers, so no node can join",
+        format!("start the cluster with `holdfast dev --data {}`", cluster.dir.display()),
+    ))
 }
 
 async fn wait_for_token(founder: &StartedNode) -> Result<String, Failure> {

@@ -51,7 +51,7 @@ pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {
     match not_ready.first() {
         None => Ok(()),
         Some(index) => Err(Failure::new(
-            format!("{} of {} nodes are not ready", not_ready.len(), cluster.state.nodes),
+            format!("{} of {} nodes are not ready", not_ready.len(), cluster.nodes().len()),
             format!(
                 "start them, for example: holdfast dev start-node {index} --data {}",
                 dir.display()

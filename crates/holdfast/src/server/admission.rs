@@ -1,4 +1,4 @@
-//! The token or secret with which nodes join a cluster while it is being founded.
+//! The token or secret with which nodes join a cluster.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub fn from_credential(credential: &Credential) -> Result<CredentialSource, Fail
             let token: JoinToken = token.parse().map_err(|error: TokenError| {
                 Failure::usage(
                     error.to_string(),
-                    format!("copy it again from {JOIN_TOKEN_FILE} in the founder's data directory"),
+                    format!("copy it again from {JOIN_TOKEN_FILE} in the founder's data directory, or from `holdfast cluster token`"),
                 )
             })?;
             CredentialSource::Token(token)
@@ -55,21 +55,6 @@ pub async fn await_secret(path: &Path) -> SharedSecret {
         }
         sleep(POLL_INTERVAL).await;
     }
-}
-
-/// The secret with which a founder answers members that registered and have not heard yet that the
-/// cluster is founded. An unreadable file must not keep the founder from starting.
-pub fn secret_for_late_joiners(config: &ServerConfig) -> Option<SharedSecret> {
-    let BootstrapMode::Found {
-        secret_file: Some(path),
-        ..
-    } = &config.bootstrap
-    else {
-        return None;
-    };
-    SharedSecret::read(path)
-        .inspect_err(|why| info!("a member that has not heard yet that the cluster is founded can only be told with the join token: {why}"))
-        .ok()
 }
 
 /// Logs how the other nodes join. The token itself is not logged, because more people can read logs

@@ -31,7 +31,7 @@ pub async fn bootstrap(
         BootstrapMode::Alone | BootstrapMode::Found { members: 1, .. }
     ) {
         // A script that starts one machine after the other would wait for ever at the first.
-        supervisor::ready("waiting for the other nodes to found the cluster");
+        supervisor::ready("waiting for the other nodes, to found or join the cluster");
     }
     match &config.bootstrap {
         BootstrapMode::Alone => {
@@ -68,7 +68,7 @@ pub async fn bootstrap(
             }
             admission::log_how_to_join(config, data_dir, *members);
             let root = secrets::root_key(config)?;
-            let (founding, _) = founder
+            let founding = founder
                 .run(listener, encode_cluster(root))
                 .await
                 .map_err(founding_failure)?;
@@ -77,7 +77,7 @@ pub async fn bootstrap(
             Ok(founding.identity)
         }
         BootstrapMode::Join { seeds, credential } => {
-            info!(%seeds, own = config.node_advertise, "looking for the founder to join its cluster");
+            info!(%seeds, own = config.node_advertise, "looking for a member or the founder, to join its cluster");
             let joining = JoinConfig {
                 data,
                 seeds: seeds.clone(),

@@ -15,6 +15,7 @@ mod data_dir;
 mod first_entries;
 mod logging;
 mod machine;
+mod membership;
 mod ports;
 mod preflight;
 mod reexec;
@@ -30,9 +31,9 @@ use std::time::Duration;
 
 use holdfast_api::serve::{ApiConfig, Frontends};
 use holdfast_api::server::NodeServer;
-use holdfast_node::founding::{RegisteredWith, Seeds, resume_registrar};
+use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
-use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StopReason};
+use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartError, StopReason};
 use holdfast_store::{Options, StoreFailure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -44,7 +45,7 @@ use crate::failure::{Changes, Exit, Failure};
 use client_limits::ClientLimits;
 use data_dir::DataDir;
 use service::RunningFrontends;
-use signals::Signals;
+use signals::{SignalRequest, Signals};
 
 /// The file with the join token, in the data directory of a founder.
 pub const JOIN_TOKEN_FILE: &str = "join-token";
@@ -85,6 +86,10 @@ enum NodeEnd {
     ClockWasAhead,
     /// The store failed, probably for lack of space.
     DiskFull(StoreFailure),
+    /// The node has handed over its data.
+    Drained,
+    /// The node is no longer a member (rule G4).
+    Removed,
 }
 
 async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterStop, Failure> {
@@ -109,9 +114,10 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
         }
     };
     let (end_sender, mut end) = watch::channel(None);
-    let node_config = runtime_config(&config, limits, &data_dir, identity, end_sender)?;
+    let node_config = runtime_config(&config, limits, &data_dir, identity, end_sender);
     let node = match RunningNode::start(node_config, listener).await {
         Err(error) if error.is_disk_full() => return Ok(pause_for_room(error, &mut signals).await),
+        Err(StartError::Removed) => return membership::end(false, &mut signals).await.map(|()| AfterStop::Exit),
         started => started?,
     };
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
@@ -132,6 +138,11 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
     });
     let next = match reason {
         NodeEnd::DiskFull(failure) => return Ok(pause_for_room(failure, &mut signals).await),
+        NodeEnd::Drained | NodeEnd::Removed => {
+            drop(node);
+            membership::end(matches!(reason, NodeEnd::Drained), &mut signals).await?;
+            AfterStop::Exit
+        }
         NodeEnd::Requested => stopped.map(|()| AfterStop::Exit)?,
         NodeEnd::ClockWasAhead => stopped.map(|()| AfterStop::Restart)?,
         NodeEnd::OldCopy => {
@@ -165,10 +176,8 @@ fn runtime_config(
     data_dir: &DataDir,
     identity: NodeIdentity,
     end: watch::Sender<Option<StopReason>>,
-) -> Result<RuntimeConfig, Failure> {
-    let registration_handler = resume_registrar(data_dir.path(), admission::secret_for_late_joiners(config).as_ref())
-        .map_err(bootstrap::founding_failure)?;
-    Ok(RuntimeConfig {
+) -> RuntimeConfig {
+    RuntimeConfig {
         data: data_dir.path().to_owned(),
         addresses: bootstrap::moved_addresses(&identity, config),
         identity,
@@ -185,12 +194,12 @@ fn runtime_config(
             LostDiskAction::Fill => LostDiskPolicy::Fill,
             LostDiskAction::GiveUp => LostDiskPolicy::GiveUp,
         }),
-        registration_handler,
+        join_secret_file: config.join_secret_file.clone(),
         on_stop: Box::new(move |why| {
             let _ = end.send(Some(why));
         }),
         on_idle: Box::new(allocator::release_all),
-    })
+    }
 }
 
 /// Looks for the other members until a majority is connected.
@@ -198,7 +207,8 @@ async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
     while let Err(why) = node.search_members(seeds.as_ref(), MAJORITY_WITHIN).await {
         error!(
             "{why}. Start these members, and open their node port for TCP and UDP. If they have moved, start every node \
-             with its own new --advertise, and with --join and the new address of one member"
+             with its own new --advertise, and with --join and the new address of one member. If they have left, start \
+             this node with --join and a present member"
         );
     }
 }
@@ -248,6 +258,7 @@ async fn serve(
         "ready to serve"
     );
     welcome::show(config);
+    membership::log_next_step(node);
     let reason = tokio::select! {
         request = frontends.serve_until_stop(signals) => {
             // A node that fails during the delay can serve nothing, and must not restart either.
@@ -258,16 +269,31 @@ async fn serve(
             Ok(NodeEnd::Requested)
         }
         _ = end.changed() => stop_reason(&end),
+        () = node.handed_over() => {
+            frontends.delay_stop(SignalRequest::StopAfterDelay, config.shutdown_delay, signals).await;
+            Ok(NodeEnd::Drained)
+        }
         never = keeping_files => match never {},
     };
     frontends.drain(|| node.end_event_streams()).await;
-    reason
+    if !matches!(reason, Ok(NodeEnd::Drained)) {
+        return reason;
+    }
+    tokio::select! {
+        kept = membership::depart(node) => Err(kept),
+        () = signals.stop_requested() => Ok(NodeEnd::Requested),
+        _ = end.changed() => match stop_reason(&end)? {
+            NodeEnd::Removed => reason,
+            other => Ok(other),
+        },
+    }
 }
 
 /// Why the node stopped by itself.
 fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Failure> {
     let advice = "check the disk and the log, then start this node again";
     match end.borrow().clone() {
+        Some(StopReason::Removed) => Ok(NodeEnd::Removed),
         Some(StopReason::OldCopy) => Ok(NodeEnd::OldCopy),
         Some(StopReason::ClockWasAhead) => {
             warn!(

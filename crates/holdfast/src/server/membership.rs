@@ -1,0 +1,70 @@
+//! What the operator sees of a node that has joined as a spare, was drained, or was removed.
+
+use holdfast_core::layout::{Member, MemberRole};
+use holdfast_node::founding::same_address;
+use holdfast_node::runtime::{RunningNode, StartError};
+use tracing::{error, info};
+
+use crate::dev::quote;
+use crate::failure::{Exit, Failure};
+use crate::server::signals::Signals;
+
+/// Logs the command that puts a spare to use.
+pub fn log_next_step(node: &RunningNode) {
+    let (layout, addresses) = (node.layout(), node.addresses());
+    let Some(own) = layout
+        .member(node.node())
+        .filter(|own| layout.role(own.id) == Some(MemberRole::Spare))
+    else {
+        return;
+    };
+    let address = |member: &Member| {
+        addresses
+            .iter()
+            .find(|at| at.node == member.id)
+            .map_or("", |at| at.peer.as_str())
+    };
+    let is_former_self =
+        |member: &&Member| member.name == node.identity().name || same_address(address(member), address(own));
+    let name = quote(&own.name);
+    match layout.serving().find(is_former_self) {
+        Some(former) => info!(
+            "this node is a spare, and stores no objects yet. An earlier member has its name or address. If that \
+             member's data are lost, run: holdfast cluster replace {} {name}",
+            quote(&former.name)
+        ),
+        None => info!("this node is a spare, and stores no objects yet. To use it, run: holdfast cluster add {name}"),
+    }
+}
+
+/// Lets a drained node without clients leave. Returns only if an operator keeps it a member after all.
+pub async fn depart(node: &RunningNode) -> Failure {
+    node.allow_departure();
+    let mut layouts = node.layouts();
+    let _ = layouts.wait_for(|layout| layout.is_serving(node.node())).await;
+    Failure::new(
+        "this node was added again after it had closed its ports to leave",
+        "start it again",
+    )
+}
+
+/// Ends a node that is no longer a member, in a way that supervisors do not answer with a restart.
+pub async fn end(was_drained: bool, signals: &mut Signals) -> Result<(), Failure> {
+    // Docker and Kubernetes restart a container whatever its exit code is.
+    let is_container = std::process::id() == 1;
+    let removed = StartError::Removed;
+    if was_drained {
+        info!(
+            "this node has handed over all its data, and has left the cluster. Disable its service, and erase its data \
+             directory, which holds the cluster's keys"
+        );
+    } else if is_container {
+        error!(advice = removed.advice(), "{removed}");
+    } else {
+        return Err(Failure::from(removed).exit(Exit::Denied));
+    }
+    if is_container {
+        signals.stop_requested().await;
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+"""Clients that write, read, delete and list without a pause, and check every answer.
+
+Each client has keys of its own, so it knows what they hold. It repeats a request only if the connection failed.
+"""
+
+import random
+import time
+from collections import Counter
+from collections.abc import Callable
+from functools import cache
+from threading import Event, Lock, Thread
+from typing import Any
+
+import harness
+from botocore import exceptions
+from harness import KIB, MIB, md5
+
+BUCKET = "load"
+BROKEN = (exceptions.ConnectionError, exceptions.ConnectionClosedError, exceptions.ResponseStreamingError, exceptions.IncompleteReadError)
+_making = Lock()
+
+
+@cache
+def client_of(endpoint: str) -> Any:
+    with _making:
+        return harness.s3_client(endpoint)
+
+
+class Writer:
+    """One client. `endpoints` may change while it runs."""
+
+    def __init__(self, name: str, endpoints: list[str]) -> None:
+        self.prefix, self.endpoints, self.random = f"{name}/", endpoints, random.Random(name)
+        # The MD5 of each body, or None after a delete.
+        self.held: dict[str, str | None] = {}
+
+    def call(self, operation: str, if_repeated: str = "", **arguments: Any) -> Any:
+        """`if_repeated` is the error that says that an attempt without an answer has succeeded."""
+        for attempt in range(200):
+            endpoint = self.random.choice(self.endpoints)
+            try:
+                answer = getattr(client_of(endpoint), operation)(Bucket=BUCKET, **arguments)
+                return md5(answer["Body"].read()) if "Body" in answer else answer
+            except BROKEN:
+                time.sleep(0.02)
+            except exceptions.ClientError as error:
+                code = error.response["Error"]["Code"]
+                if (operation, code) == ("get_object", "NoSuchKey") or (attempt and code == if_repeated):
+                    return None
+                raise AssertionError(f"{endpoint} {arguments.get('Key')}: {error}") from error
+        raise AssertionError("no endpoint takes a connection")
+
+    def key(self, kind: str, count: int) -> str:
+        return f"{self.prefix}{kind}-{self.random.randrange(count)}"
+
+    def put(self, key: str, size: int, **condition: str) -> None:
+        body = self.random.randbytes(size)
+        self.call("put_object", "PreconditionFailed", Key=key, Body=body, **condition)
+        self.held[key] = md5(body)
+        self.expect(key)
+
+    def expect(self, key: str) -> None:
+        found = self.call("get_object", Key=key)
+        assert found == self.held.get(key), f"{key} holds {found}, not {self.held.get(key)}"
+
+    def small(self) -> None:
+        self.put(self.key("small", 150), self.random.randrange(4 * KIB))
+
+    def chunked(self) -> None:
+        self.put(self.key("chunked", 30), self.random.randrange(100 * KIB, 400 * KIB))
+
+    def conditional(self) -> None:
+        key = self.key("conditional", 10)
+        self.put(key, 100, **({"IfMatch": f'"{self.held[key]}"'} if self.held.get(key) else {"IfNoneMatch": "*"}))
+
+    def multipart(self) -> None:
+        key, bodies = self.key("parts", 2), [self.random.randbytes(5 * MIB), self.random.randbytes(KIB)]
+        upload = {"Key": key, "UploadId": self.call("create_multipart_upload", Key=key)["UploadId"]}
+        parts = [{"PartNumber": at, "ETag": self.call("upload_part", **upload, PartNumber=at, Body=body)["ETag"]} for at, body in enumerate(bodies, 1)]
+        self.call("complete_multipart_upload", "NoSuchUpload", **upload, MultipartUpload={"Parts": parts})
+        self.held[key] = md5(b"".join(bodies))
+
+    def delete(self) -> None:
+        key = self.random.choice([self.key("small", 150), self.key("chunked", 30)])
+        self.call("delete_object", Key=key)
+        self.held[key] = None
+
+    def read(self) -> None:
+        self.expect(self.random.choice([*self.held, self.prefix]))
+
+    def listing(self) -> None:
+        listed = {found["Key"] for found in self.call("list_objects_v2", Prefix=self.prefix).get("Contents", [])}
+        wrong = listed ^ {key for key, held in self.held.items() if held}
+        assert not wrong, f"the listing is wrong about {sorted(wrong)[:5]}"
+
+    def steps(self) -> list[Callable[[], None]]:
+        return [self.multipart, *[self.small, self.read, self.chunked, self.small, self.conditional, self.read, self.delete, self.listing] * 25]
+
+
+class MixedLoad:
+    """Runs from its creation until `stop`."""
+
+    def __init__(self, writers: list[Writer]) -> None:
+        self.writers, self.over = writers, Event()
+        self.failures: list[str] = []
+        self.done: Counter[str] = Counter()
+        self.threads = [Thread(target=self.work, args=[writer], daemon=True) for writer in writers]
+        for thread in self.threads:
+            thread.start()
+
+    def work(self, writer: Writer) -> None:
+        while True:
+            for step in writer.steps():
+                if self.over.wait(0.02):
+                    return
+                try:
+                    step()
+                    self.done[writer.prefix] += 1
+                except Exception as error:
+                    self.failures.append(f"{time.strftime('%T', time.gmtime())} {step.__name__}: {error}")
+
+    def assert_served(self) -> None:
+        """Every client has been served since the last call, and none has failed."""
+        failures, done, self.failures, self.done = self.failures, self.done, [], Counter()
+        assert not failures, f"{len(failures)} requests failed: {failures[:4]}"
+        assert len(done) == len(self.writers), done
+
+    def stop(self) -> None:
+        self.over.set()
+        for thread in self.threads:
+            thread.join()
+        assert not self.failures, self.failures[:4]

@@ -1,0 +1,95 @@
+"""A cluster grows from one node to five and shrinks to four, under load, without a failed request or a lost object."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import harness
+import nodes
+from harness import REST_ENDPOINTS, S3_ENDPOINTS, check, run
+from members import change, members_up, until
+from mixed_load import BUCKET, MixedLoad, Writer
+
+sys.path.append(str(Path(__file__).parent.parent / "systems"))
+from gateway import Gateway
+
+PORT_BASE = int(S3_ENDPOINTS[0].rsplit(":", 1)[1])
+
+
+def directory(node: int) -> Path:
+    return Path(nodes.DATA) / f"node-{node}"
+
+
+def log(node: int) -> str:
+    return (directory(node) / "log").read_text()
+
+
+def grow(*new: int) -> None:
+    for node in new:
+        nodes.PIDS.append(json.loads(run(nodes.BINARY, "dev", "add-node", "--data", nodes.DATA, "--json"))["pid"])
+        S3_ENDPOINTS.append(f"http://127.0.0.1:{PORT_BASE + 10 * node}")
+        REST_ENDPOINTS.append(f"http://127.0.0.1:{PORT_BASE + 10 * node + 1}")
+        until(lambda: f"holdfast cluster add node-{node}" in log(node))
+    change(REST_ENDPOINTS[0], "add", *(f"node-{node}" for node in new))
+
+
+def all_see(asked: range, names: list[str]) -> None:
+    until(lambda: all(members_up(REST_ENDPOINTS[node]) == dict.fromkeys(names, True) for node in asked))
+
+
+harness.s3_client().create_bucket(Bucket=BUCKET)
+# Both know only the founder. One of them gets no request until the founder has left.
+gateway, idle_gateway = Gateway(5), Gateway(6)
+# What this client writes on the first day is never written again, so only a move can keep it.
+first_day = Writer("first-day", S3_ENDPOINTS)
+for step in first_day.steps():
+    step()
+load = MixedLoad([Writer("a", S3_ENDPOINTS), Writer("b", S3_ENDPOINTS), Writer("gateway", [gateway.s3])])
+
+with check("one node grows to three"):
+    grow(1, 2)
+    load.assert_served()
+
+with check("three nodes grow to five"):
+    grow(3, 4)
+    all_see(range(5), [f"node-{node}" for node in range(5)])
+    load.assert_served()
+
+with check("a node is killed and wiped, returns under its name and address, and replaces its former self"):
+    nodes.kill(1)
+    shutil.rmtree(directory(1) / "data")
+    nodes.start(1)
+    until(lambda: "holdfast cluster replace node-1 node-1-2" in log(1))
+    change(REST_ENDPOINTS[2], "replace", "node-1", "node-1-2")
+    load.assert_served()
+
+LAST = ["node-1-2", "node-2", "node-3", "node-4"]
+with check("the founder is drained, and ends by itself"):
+    change(REST_ENDPOINTS[2], "drain", "node-0")
+    until(lambda: "ended cleanly" in log(0))
+    assert "has left the cluster" in log(0)
+    all_see(range(1, 5), LAST)
+    load.assert_served()
+
+with check("the four restart one after the other"):
+    for node in range(1, 5):
+        nodes.stop(node)
+        nodes.start(node)
+        all_see(range(1, 5), LAST)
+    load.assert_served()
+
+with check("every object is there, also without the last of the first three nodes"):
+    load.stop()
+    nodes.stop(2)
+    for writer in [first_day, *load.writers]:
+        writer.endpoints = [idle_gateway.s3, *(S3_ENDPOINTS[node] for node in (1, 3, 4))]
+        writer.listing()
+        for key in writer.held:
+            writer.expect(key)
+
+with check("`holdfast dev` starts the present members again"):
+    run(nodes.BINARY, "dev", "--detach", "--data", nodes.DATA)
+    all_see(range(1, 5), LAST)
+
+harness.finish()
