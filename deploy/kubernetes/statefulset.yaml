@@ -44,7 +44,7 @@ spec:
           labelSelector:
             matchLabels: { app.kubernetes.io/name: holdfast }
       volumes:
-        # Nodes read it only while the cluster is founded. Keep it: Kubernetes starts no pod without
+        # Whoever knows this secret can join as a node. Keep it: Kubernetes starts no pod without
         # it.
         - name: secret
           secret:

@@ -1,4 +1,4 @@
-//! The founder with which a node registered, in a text file beside the node's identity. For people
+//! The founder or member with which a node registered, in a file beside its identity. For people
 //! only.
 
 use crate::identity::{IdentityError, directory, files};

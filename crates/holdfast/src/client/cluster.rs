@@ -183,10 +183,10 @@ fn source_line(answer: &Value, seen_from: &str) -> String {
     match with {
         None => format!("As seen from {seen_from}."),
         Some(with) if text(with, "name") == Some(seen_from) => {
-            format!("As seen from {seen_from}, with which the others registered when the cluster was founded.")
+            format!("As seen from {seen_from}, which founded the cluster.")
         }
         Some(with) => format!(
-            "As seen from {seen_from}, which registered with {} at {} when the cluster was founded.",
+            "As seen from {seen_from}, which registered with {} at {}.",
             text(with, "name").unwrap_or("?"),
             text(with, "address").unwrap_or("?")
         ),

@@ -33,7 +33,7 @@ pub struct NodeSettings {
     /// address comes first in --join founds it, the others join
     #[arg(long, env = "HOLDFAST_CLUSTER_OF", value_name = "N", help_heading = "Cluster")]
     pub cluster_of: Option<u32>,
-    /// Where the node that founds the cluster may be found: HOST[:PORT], several with commas, or
+    /// Where a member, or the founder, may be found: HOST[:PORT], several with commas, or
     /// @FILE with one a line
     ///
     /// A name may stand for several addresses: all are tried. The port is 9002 unless named. After
