@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_api::ingest::IncomingBody;
-use holdfast_api::operations::{Backend, Caller, OperationError as E};
+use holdfast_api::operations::{Backend, Caller, OperationError as E, WantedAction};
 use holdfast_api::server::MemoryNode;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::{ObjectKey, PartId, UploadId};
 use holdfast_core::request::{Upload, UploadPart, UploadStep, WantedBodies};
+use holdfast_s3::acl::{ObjectOwnership, RequestedAcl};
 use holdfast_s3::checksum::Algorithm::{Crc32, Sha1};
 use holdfast_s3::checksum::{ChecksumType::Composite, UploadChecksum};
 use holdfast_s3::multipart::{CompletedPart, UploadCompletion, UploadName};
@@ -180,4 +181,38 @@ async fn an_object_may_be_larger_than_5_tib() {
         object.get(WantedBodies::None).await.unwrap().version.content.size,
         5500 << 30
     );
+}
+
+#[tokio::test]
+async fn an_acl_ends_with_its_version() {
+    let (backend, bucket) = start().await;
+    backend
+        .set_object_ownership(&bucket, ObjectOwnership::ObjectWriter, false)
+        .await
+        .unwrap();
+    let stranger = Caller::default();
+    let opened = backend
+        .open_object(&stranger, "things", WantedAction::get("k"))
+        .await
+        .unwrap();
+    let object = backend.object(&opened.bucket, "k");
+    let options = || object.write_options("me", "put", None);
+    let mut headers = http::HeaderMap::new();
+    headers.insert("x-amz-acl", http::HeaderValue::from_static("public-read"));
+    let public = RequestedAcl::from_headers(&headers).unwrap().unwrap();
+    let side = backend.client.bucket("_beside").await.unwrap().unwrap().settings;
+    let mut bytes = Vec::new();
+    for _ in 0..2 {
+        object.put(body("abc"), Vec::new(), options()).await.unwrap();
+        assert!(matches!(
+            opened.object().get(WantedBodies::None).await,
+            Err(E::Denied(_))
+        ));
+        object.set_acl(&public).await.unwrap();
+        opened.object().get(WantedBodies::None).await.unwrap();
+        bytes.push(backend.client.count(side).await.unwrap().bytes);
+    }
+    assert!(bytes[0] > 0 && bytes[0] == bytes[1], "{bytes:?}");
+    object.delete(options()).await.unwrap();
+    assert_eq!(backend.client.count(side).await.unwrap().objects, 0);
 }

@@ -184,6 +184,16 @@ impl Condition {
     }
 
     pub(super) fn holds(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
+        // The usual conditions on time and address need not print the value and parse it again.
+        match (self.key, &self.tests[..], request.source) {
+            (ConditionKey::CurrentTime, [Test::Compared(fits, bound)], _) => {
+                return fits(request.now_s.cmp(bound)) != self.is_negated;
+            }
+            (ConditionKey::SourceIp, [Test::Within(network)], Some(address)) => {
+                return network.contains(&address.to_canonical()) != self.is_negated;
+            }
+            _ => {}
+        }
         self.key.value(request).map_or(self.if_missing, |value| {
             let passes = |test: &Test| budget.spend(1 + value.len() / 16) && test.passes(&value, request, budget);
             self.tests.iter().any(passes) != self.is_negated

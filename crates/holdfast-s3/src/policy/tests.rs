@@ -108,6 +108,7 @@ fn conditions_hold_and_make_a_policy_private() {
             false,
             true,
         ),
+        ("NotIpAddress", "aws:SourceIp", json!("192.0.2.0/24"), false, true),
         ("Bool", "aws:SecureTransport", json!(false), true, true),
         ("DateLessThan", "aws:CurrentTime", json!("1970-01-02"), false, true),
         (

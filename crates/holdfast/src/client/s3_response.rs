@@ -173,7 +173,8 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
                 "delete its objects with `holdfast rm -r hf://{bucket}`, or objects and bucket with `holdfast rb --force hf://{bucket}`"
             ),
         ),
-        "BucketAlreadyOwnedByYou" | "BucketAlreadyExists" => Failure::new(
+        "BucketAlreadyExists" => Failure::new(format!("bucket {bucket} has another owner"), "choose another name"),
+"BucketAlreadyOwnedByYou" => Failure::new(
             format!("bucket {bucket} exists already"),
             "use it, or choose another name",
         ),
