@@ -83,8 +83,14 @@ def needs(op: str) -> Json:
         return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
     if op == "replace_key_policy":
         return {".rights": ["read"]}
+    if op == "replace_key_user":
+        return {".user": "alice"}
+    if op == "change_bucket_ownership":
+        return {".object_ownership": "ObjectWriter"}
     if op == "replace_bucket_policy":
         return {".policy": POLICY}
+    if "kind" in inputs_of(op):
+        return {"kind": "website"}
     if "orphan" in op and "id" in inputs_of(op):
         return {"id": ORPHANED}
     if "upload" not in inputs_of(op):
@@ -147,7 +153,7 @@ def change_bucket(given: Json) -> Json:
     return ok("bucket_policy", bucket=bucket)
 
 
-KEY_CHANGES = "disable_key enable_key delete_key replace_key_policy remove_key_policy"
+KEY_CHANGES = "disable_key enable_key delete_key replace_key_policy remove_key_policy replace_key_user remove_key_user"
 SCOPE = {".rights": ["write"], ".buckets": ["scoped"], ".prefix": "folder/", ".until": "2099-01-02T03:04:05Z"}
 KEY_POLICY = POLICY.replace('"Principal": "*", ', "")
 # For each field: a request with it, what the policy then shows, and a value that is refused.
@@ -179,6 +185,21 @@ def _(op: str, name: str) -> None:
     assert call(op, given | {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
 
 
+@probe("create_key replace_key_user", ".user")
+def _(op: str, name: str) -> None:
+    key = ok(op, {name: "alice"}) if op == "create_key" else CHANGED[op].result()
+    assert key["user"] == "alice"
+    for wrong in ("", "a b", "a" * 64, key["access_key_id"]):
+        assert call(op, {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
+
+
+@probe("change_bucket_ownership", ".user .object_ownership")
+def _(op: str, name: str) -> None:
+    value = "alice" if name == ".user" else "ObjectWriter"
+    assert ok(op, {name: value}, bucket=ok("create_bucket", bucket=fresh())["name"])[name[1:]] == value
+    assert call(op, {name: "unknown"}).status_code == 400
+
+
 @probe("replace_bucket_policy", ".policy")
 def _(op: str, name: str) -> None:
     assert CHANGED["private"].result() == {"status": "success", "policy": POLICY, "public": False}
@@ -191,6 +212,18 @@ def _(op: str, name: str) -> None:
     assert stored["public"] and "/folder/*" in stored["policy"]
     assert call(op, PUBLIC | {".confirm_public": False}).json()["error"] == "would_be_public"
     assert "policy" not in ok("bucket_policy")
+
+
+@probe("bucket_configuration replace_bucket_configuration remove_bucket_configuration", "kind")
+def _(op: str, name: str) -> None:
+    assert "no such kind" in call(op, kind="none").text and "no such kind" not in call(op, kind="cors").text
+
+
+@probe("replace_bucket_configuration", ".configuration")
+def _(op: str, name: str) -> None:
+    website = {"IndexDocument": {"Suffix": "index.html"}}
+    assert [call(op, {name: website}, kind=kind).status_code for kind in ("website", "cors")] == [200, 400]
+    assert [ok("bucket_configuration", kind=kind).get("configuration") for kind in ("website", "cors")] == [website, None]
 
 
 @probe("begin_maintenance end_maintenance", "member")

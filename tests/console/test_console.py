@@ -21,6 +21,7 @@ from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, 
 from layout import layout  # noqa: E402
 from load import load  # noqa: E402
 from rights import rights  # noqa: E402
+from web import web  # noqa: E402
 
 URL = REST_ENDPOINTS[0]
 VICTIM = 2
@@ -125,6 +126,7 @@ def signing_in(opened):
             page.keyboard.press("Enter")
             # The address that was asked for is shown once one is in.
             page.get_by_role("heading", name="Keys").wait_for()
+            page.get_by_role("row").filter(has_text="admin-token").get_by_text("never").wait_for()
             cookie = page.context.cookies()[0]
             assert cookie["httpOnly"] and cookie["sameSite"] == "Strict", cookie
             assert 0 < cookie["expires"] - time.time() <= 15 * 60, cookie
@@ -647,6 +649,7 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     keys(opened)
     palette(opened)
     rights(opened)
+    web(opened)
 with browser() as opened:
     layout(opened)
 finish()

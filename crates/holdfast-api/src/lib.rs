@@ -21,6 +21,7 @@ mod dots;
 pub mod grpc;
 mod health;
 pub mod ingest;
+mod key_signatures;
 mod layout_change;
 mod link_keys;
 mod object_validation;

@@ -55,10 +55,10 @@ impl Objects for Service {
 
 async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+    let opened = backend
+        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
         .await?;
-    let object = backend.object(&bucket, &request.key);
+    let object = opened.object();
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
     Ok(messages::found(object, &got))
 }
@@ -82,7 +82,7 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
-        context: context_of(object, request.context.as_deref())?,
+        context: context_of(object, request.context.as_deref()).await?,
         w: copies(request.w)?,
         wait_all: request.wait_all,
         condition: object.condition(conditions),

@@ -8,6 +8,7 @@
 //! from the same list, so they cannot disagree.
 
 mod authentication;
+mod bucket_configuration;
 mod bucket_policy;
 mod buckets;
 mod chord;
@@ -17,6 +18,7 @@ mod events;
 mod free_space;
 mod health;
 mod inputs;
+mod join_token;
 mod json;
 mod key_rights;
 mod keys;
@@ -31,11 +33,13 @@ mod object;
 mod object_json;
 mod openapi;
 mod orphans;
+mod ownership;
 mod problem_responses;
 mod query;
 mod repair;
 mod secrets;
 mod share;
+mod shared_keys;
 mod stats;
 mod stream;
 mod transfers;
@@ -52,6 +56,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_s3::signature::SignedPayload;
+use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -104,6 +109,8 @@ pub(crate) struct RestState {
     backend: Arc<Backend>,
     root_key_id: Option<String>,
     region: String,
+    s3_advertise: String,
+    website_hosts: WebsiteHosts,
     watch: ClusterWatch,
     orphans: metrics::OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
@@ -118,6 +125,8 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            s3_advertise: config.s3_advertise.clone(),
+            website_hosts: config.website_hosts.clone(),
             orphans: metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
@@ -298,6 +307,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             bucket_policy::replace,
             bucket_policy::remove
         ))
+        .routes(routes!(ownership::read, ownership::change))
         .routes(routes!(list::list, upload::post_form))
         .routes(routes!(
             object::read,
@@ -305,6 +315,11 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             upload::put,
             upload::post,
             object::delete
+        ))
+        .routes(routes!(
+            bucket_configuration::read,
+            bucket_configuration::replace,
+            bucket_configuration::remove
         ))
         .routes(routes!(meta::read))
         .routes(routes!(orphans::count))
@@ -338,7 +353,9 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
+        .routes(routes!(keys::replace_user, keys::remove_user))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
+        .routes(routes!(join_token::create))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))
         .routes(routes!(health::live))

@@ -40,7 +40,7 @@ pub(super) enum WatchMessage {
     /// The same, with the size of its store. An older release takes it for `ReportWanted`.
     SizeWanted,
     /// The sender's report about itself.
-    Report(MemberReport),
+    Report(Box<MemberReport>),
 }
 
 impl WatchMessage {
@@ -164,7 +164,7 @@ mod tests {
             WatchMessage::Watching,
             WatchMessage::ReportWanted,
             WatchMessage::SizeWanted,
-            WatchMessage::Report(super::MemberReport::default()),
+            WatchMessage::Report(Box::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),
             WatchMessage::Happened(json!({"event": "up"})),

@@ -125,11 +125,17 @@ impl WatchState {
     pub(super) fn send_report(&self, to: Option<NodeId>) {
         if let Some(node) = self.backend.server.node() {
             let report = self.own_report(node, &self.backend.server.view());
-            node.send_datagram(to, &WatchMessage::Report(report).encode());
+            node.send_datagram(to, &WatchMessage::Report(Box::new(report)).encode());
         }
     }
 
     pub(super) fn receive_report(&self, from: NodeId, report: MemberReport) {
+        if let Some(layout) = self.backend.server.node().map(NodeControl::layout) {
+            self.reports()
+                .members
+                .received
+                .retain(|member, _| layout.role(*member).is_some());
+        }
         self.reports().members.received.insert(from, (Instant::now(), report));
         self.report_arrived.send_replace(());
     }

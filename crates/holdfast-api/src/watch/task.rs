@@ -160,7 +160,7 @@ impl WatchTask {
             Some(WatchMessage::SignedOut(session)) => self.sessions.end(&session, now_ms()),
             Some(WatchMessage::ReportWanted) => self.state.send_report(Some(from)),
             Some(WatchMessage::SizeWanted) => self.state.send_size(from),
-            Some(WatchMessage::Report(report)) => self.state.receive_report(from, report),
+            Some(WatchMessage::Report(report)) => self.state.receive_report(from, *report),
             None => {}
         }
     }
@@ -198,6 +198,10 @@ impl WatchTask {
     fn tick(&mut self) {
         let now = Instant::now();
         self.watchers.retain(|_, until| *until > now);
+        let epoch = self.state.backend.server.node().map(|node| node.layout().epoch());
+        if epoch != self.ring.as_ref().map(|ring| ring.epoch) {
+            self.ring = self.state.backend.preference_lists();
+        }
         self.publish_requests();
         if self.events > EVENTS_PER_TICK {
             let missed = EventNotice::Missed((self.events - EVENTS_PER_TICK) as u64);

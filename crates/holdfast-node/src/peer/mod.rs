@@ -27,7 +27,9 @@ pub mod frame;
 mod frame_io;
 mod gateway_sessions;
 mod handshake;
+mod key_offers;
 mod log_limiter;
+mod member_lists;
 mod node_connections;
 mod outbox;
 mod payload_offset;
@@ -37,29 +39,32 @@ mod tls;
 pub use accept::configure_socket;
 pub use frame::Hello;
 pub use frame_io::{Frame, FrameReader, FrameWriter, WireError};
+pub(crate) use gateway_sessions::GATEWAY_CHECK_EVERY;
 #[cfg(test)]
 pub use handshake::accept as accept_tls;
 pub use handshake::{HandshakeError, TlsConnection, dial as dial_tls};
+pub(crate) use key_offers::KeyHolder;
 pub(crate) use log_limiter::LogLimiter;
 pub use node_connections::{NodeConnections, NodeReceiver};
 pub use outbox::SendOutcome;
 pub use tls::{
     ALPN_GATEWAY, ALPN_JOIN, CredentialsError, TlsCredentials, anonymous_client_config, any_member_name, provider,
 };
+pub(crate) use tls::{MemberTls, unusable};
 
 use crate::random::random_u128;
 
 use bytes::Bytes;
 use frame::Lane;
+use futures_util::future::BoxFuture;
 use holdfast_core::ids::{ActorId, NodeId};
 use outbox::{OutgoingMessage, PeerOutbox};
-use rustls::{ClientConfig, ServerConfig};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tokio::net::TcpListener;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 /// Receives messages and connection changes of peers. Called on tokio tasks, so an implementation
@@ -73,9 +78,23 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
+    /// The members as this node knows them, for a node with which it has no session.
+    fn member_list(&self) -> Vec<u8> {
+        Vec::new()
+    }
+    /// The list of such a node. The sender has a node's certificate, but may be no member.
+    fn take_member_list(&self, from: NodeId, list: &[u8]) {
+        let _ = (from, list);
+    }
     /// A message from a gateway, which may ask for far less than a member.
-    fn gateway_message(&self, from: NodeId, head: Bytes, payload: Bytes) {
+    fn gateway_message(&self, from: &Hello, head: Bytes, payload: Bytes) {
         let _ = (from, head, payload);
+    }
+    /// Whether a gateway is still served, or why not. `is_idle`: no message depends on the answer,
+    /// so it is not worth a request to other members.
+    fn check_gateway(&self, gateway: &Hello, is_idle: bool) -> BoxFuture<'static, Result<(), &'static str>> {
+        let _ = (gateway, is_idle);
+        Box::pin(async { Ok(()) })
     }
 }
 
@@ -182,8 +201,10 @@ struct Shared {
     config: PeerConfig,
     process: u128,
     receiver: Arc<dyn PeerReceiver>,
-    accepting_tls: Arc<ServerConfig>,
-    dialling_tls: Arc<ClientConfig>,
+    keys: Box<dyn KeyHolder>,
+    /// Tells the sessions that were dialled so far to move to new connections. Each holds a receiver
+    /// until it has.
+    reconnect: Mutex<watch::Sender<()>>,
     peers: RwLock<BTreeMap<NodeId, (Arc<Peer>, AbortHandle)>>,
     accepted: accept::AcceptedSessions,
     gateways: gateway_sessions::GatewaySessions,
@@ -204,9 +225,21 @@ impl Shared {
         }
     }
 
+    fn reconnect(&self) -> std::sync::MutexGuard<'_, watch::Sender<()>> {
+        self.reconnect.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
         peers.get(&id).map(|(peer, _)| peer.clone())
+    }
+
+    /// Whether a certificate is that of another present member.
+    fn names_peer(&self, certificate: &rustls::pki_types::CertificateDer<'_>) -> bool {
+        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        peers
+            .keys()
+            .any(|id| tls::names_node(certificate, *id, self.config.credentials.cluster))
     }
 
     /// Why this greeting cannot be accepted. The text appears in the logs of both nodes.
@@ -285,19 +318,28 @@ impl PeerConnections {
     /// Starts to accept on `listener` and to dial the members. Must be called within a tokio
     /// runtime.
     pub fn start(
-        mut config: PeerConfig,
+        config: PeerConfig,
         listener: Arc<TcpListener>,
         receiver: Arc<dyn PeerReceiver>,
     ) -> Result<Self, CredentialsError> {
-        let accepting_tls = config.credentials.server()?;
-        let dialling_tls = config.credentials.client()?;
+        let keys = Arc::new(config.credentials.tls()?);
+        Ok(Self::start_with(config, listener, receiver, Box::new(keys)))
+    }
+
+    /// Like [`Self::start`], with keys that take the place of those in the credentials.
+    pub(crate) fn start_with(
+        mut config: PeerConfig,
+        listener: Arc<TcpListener>,
+        receiver: Arc<dyn PeerReceiver>,
+        keys: Box<dyn KeyHolder>,
+    ) -> Self {
         let members = std::mem::take(&mut config.members);
         let shared = Arc::new(Shared {
             config,
             process: random_u128(),
             receiver,
-            accepting_tls,
-            dialling_tls,
+            keys,
+            reconnect: Mutex::default(),
             peers: RwLock::default(),
             accepted: accept::AcceptedSessions::default(),
             gateways: gateway_sessions::GatewaySessions::default(),
@@ -307,7 +349,7 @@ impl PeerConnections {
         // unknown.
         shared.set_members(members);
         let accepting = tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle();
-        Ok(Self { shared, accepting })
+        Self { shared, accepting }
     }
 
     /// Queues a message for a member, or drops it. Never waits, and may be called from any thread.
@@ -332,11 +374,30 @@ impl PeerConnections {
     /// Asks which member listens at an address, and dials it there unless it is connected.
     pub async fn look_at(&self, address: SocketAddr) -> Result<(), WireError> {
         let id = dial::identify(&self.shared, address).await?;
+        // The node may know other members than this one. An earlier release does not answer.
+        let _ = member_lists::exchange(&self.shared, address.to_string()).await;
         if let Some(peer) = self.shared.peer(id).filter(|peer| !peer.outbox.is_up()) {
             *peer.found_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
             peer.redial.notify_one();
         }
         Ok(())
+    }
+
+    /// Disconnects the gateways whose certificates, in DER, fail this test.
+    pub fn retain_gateways(&self, is_trusted: impl Fn(&[u8]) -> bool) {
+        self.shared.gateways.retain(is_trusted);
+    }
+
+    /// The connected gateways that can renew their certificates.
+    #[must_use]
+    pub fn renewable_gateways(&self) -> Vec<NodeId> {
+        self.shared.gateways.renewable()
+    }
+
+    /// Whether this is a connected gateway of format level 1.
+    #[must_use]
+    pub fn is_gateway_of_level_1(&self, id: NodeId) -> bool {
+        self.shared.gateways.is_of_level_1(id)
     }
 
     /// How many gateways are connected.

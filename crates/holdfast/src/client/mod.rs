@@ -5,9 +5,13 @@
 //! standard error.
 
 pub mod admin_signature;
+pub mod authority;
 pub mod body_upload;
 pub mod bucket;
+mod bucket_configuration;
+mod bucket_cors;
 pub mod bucket_policy;
+mod bucket_website;
 pub mod cluster;
 pub mod conditions;
 mod confirm;
@@ -20,6 +24,7 @@ pub mod env;
 pub mod file_tree;
 pub mod free_space;
 pub mod health;
+mod join_token;
 pub mod key;
 pub mod key_rights;
 pub mod layout;
@@ -45,3 +50,4 @@ pub mod sync;
 pub mod transfer;
 pub mod upload;
 pub mod uri;
+mod users;

@@ -7,6 +7,7 @@
 mod bootstrap;
 mod environment;
 mod file;
+pub mod host_names;
 mod minio;
 mod resolve;
 mod secret_files;
@@ -24,10 +25,11 @@ use holdfast_api::serve::TlsFiles;
 use holdfast_core::bucket::AccessKey;
 use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
+use holdfast_s3::website::WebsiteHosts;
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
-pub use resolve::{NODE_PORT, resolve};
+pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 
 use crate::failure::Failure;
@@ -66,8 +68,12 @@ pub struct ServerConfig {
     pub region: String,
     /// Domains below which buckets are host names.
     pub base_domains: Vec<String>,
+    /// Host names under which the S3 port serves websites.
+    pub website_hosts: WebsiteHosts,
     /// `None`: the S3 and REST ports speak plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// Whether the node writes the files of `tls` itself.
+    pub tls_auto: bool,
     /// `None`: accepted, with a warning.
     pub secrets_without_tls: Option<bool>,
     /// `None`: the cluster's own.
@@ -78,6 +84,8 @@ pub struct ServerConfig {
     pub bootstrap: BootstrapMode,
     /// Where a member looks for members that have moved.
     pub seeds: Option<Seeds>,
+    /// A member admits nodes that know the secret in this file.
+    pub join_secret_file: Option<PathBuf>,
     /// One command describes a whole store, as `docker run` does: it gives a root key, and neither
     /// a configuration file nor an address for other nodes.
     pub is_standalone: bool,
@@ -122,6 +130,7 @@ pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
         Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
         resolved => resolved?,
     };
+    config.join_secret_file.clone_from(&settings.cluster_secret_file);
     match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
         Ok(seeds) => config.seeds = seeds,
         Err(why) => warnings.push(format!("--join is ignored: {why}")),

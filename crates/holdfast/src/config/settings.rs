@@ -33,14 +33,14 @@ pub struct NodeSettings {
     /// address comes first in --join founds it, the others join
     #[arg(long, env = "HOLDFAST_CLUSTER_OF", value_name = "N", help_heading = "Cluster")]
     pub cluster_of: Option<u32>,
-    /// Where the node that founds the cluster may be found: HOST[:PORT], several with commas, or
+    /// Where a member, or the founder, may be found: HOST[:PORT], several with commas, or
     /// @FILE with one a line
     ///
     /// A name may stand for several addresses: all are tried. The port is 9002 unless named. After
     /// the founding, a node that reaches no majority at its start looks for members here.
     #[arg(long, env = "HOLDFAST_JOIN", value_name = "SEEDS", help_heading = "Cluster")]
     pub join: Option<String>,
-    /// Join token, from the file join-token in the founder's data directory
+    /// Join token, from `holdfast cluster token`, or from the file join-token of a founder that waits
     #[arg(
         long,
         env = "HOLDFAST_TOKEN",
@@ -134,6 +134,26 @@ pub struct NodeSettings {
         help_heading = "S3"
     )]
     pub base_domains: Option<Vec<String>>,
+    /// Domain for websites, may be repeated: with web.example.org, blog.web.example.org is the website
+    /// of the bucket blog [default: s3-website.localhost]
+    #[arg(
+        long = "website-domain",
+        env = "HOLDFAST_WEBSITE_DOMAINS",
+        value_name = "DOMAIN",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_domains: Option<Vec<String>>,
+    /// Host that is the website of the bucket with the same name, may be repeated; with '*', the S3
+    /// port serves only websites
+    #[arg(
+        long = "website-host",
+        env = "HOLDFAST_WEBSITE_HOSTS",
+        value_name = "HOST",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub website_hosts: Option<Vec<String>>,
 
     /// Certificate chain of the S3 and REST ports, in PEM; without it they speak plain HTTP
     ///
@@ -143,6 +163,11 @@ pub struct NodeSettings {
     /// Private key of that certificate, in PEM
     #[arg(long, env = "HOLDFAST_TLS_KEY", value_name = "FILE", help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
+    /// Serve S3 and REST over TLS, with a certificate from the cluster's own authority
+    ///
+    /// The node renews it. `holdfast authority` prints the CA certificate for clients.
+    #[arg(long, env = "HOLDFAST_TLS_AUTO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    pub tls_auto: Option<bool>,
     /// Whether other machines may send the admin token, sign in and replace secrets over plain HTTP
     /// [default: they may, with a warning]
     #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
@@ -345,8 +370,11 @@ impl NodeSettings {
             node_advertise: self.node_advertise.or(other.node_advertise),
             region: self.region.or(other.region),
             base_domains: self.base_domains.or(other.base_domains),
+            website_domains: self.website_domains.or(other.website_domains),
+            website_hosts: self.website_hosts.or(other.website_hosts),
             tls_cert: self.tls_cert.or(other.tls_cert),
             tls_key: self.tls_key.or(other.tls_key),
+            tls_auto: self.tls_auto.or(other.tls_auto),
             secrets_without_tls: self.secrets_without_tls.or(other.secrets_without_tls),
             admin_token_file: self.admin_token_file.or(other.admin_token_file),
             root_secret_key_file: self.root_secret_key_file.or(other.root_secret_key_file),
