@@ -147,6 +147,7 @@ def _(s3: Client, version: int, old: str, new: str, outcome: str) -> None:
 @cases("a form lives as long as its policy says", both_versions([
     (16 * 60, 3600, "204"),
     (3 * 86400, 4 * 86400, "204"),
+    (30 * 86400, 31 * 86400, "204"),
     (10, 5, DENIED),
 ]))
 def _(s3: Client, version: int, age_s: int, life_s: int, outcome: str) -> None:
@@ -184,10 +185,10 @@ def _(s3: Client, version: int) -> None:
 @cases("a field that cannot be kept refuses the form", both_versions([
     *((fields, "501 NotImplemented") for fields in [
         *MISSING_FEATURES,
-        {"acl": "public-read"},
         {"tagging": "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
         {"If-None-Match": "*"},
     ]),
+    ({"acl": "public-read"}, "400 AccessControlListNotSupported"),
     ({"Content-MD5": checksum("MD5", b"")}, "400 BadDigest"),
     ({"x-amz-meta-long": "a" * 3000}, "400 MetadataTooLarge"),
     ({"Cache-Control": "a\r\nSet-Cookie: b"}, "400 InvalidArgument"),

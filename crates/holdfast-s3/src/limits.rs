@@ -16,10 +16,14 @@ pub const USER_METADATA_BYTES_MAX: usize = 2 * 1024;
 pub const OBJECT_HEADERS_BYTES_MAX: usize = 16 * 1024;
 /// Largest XML document. Completing 10,000 parts with checksums takes about 3 MB.
 pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Largest configuration of a bucket, as XML without indentation.
+pub const CONFIGURATION_BYTES_MAX: usize = 30 * 1024;
 /// All that comes before the file in a browser form.
 pub const FORM_FIELDS_BYTES_MAX: usize = 1024 * 1024;
 /// Longest lifetime of a presigned URL: seven days.
 pub const EXPIRES_S_MAX: u64 = 7 * 24 * 3600;
+/// Most grants in an ACL.
+pub const GRANTS_MAX: usize = 100;
 /// Most ETags in one condition of a write.
 pub const CONDITION_ETAGS_MAX: usize = 32;
 /// Longest ETag in the condition of a write. Those of Holdfast have at most 38 bytes.

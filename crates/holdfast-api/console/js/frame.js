@@ -9,13 +9,14 @@ const PAGES = [
   ["buckets", "/console/buckets", "Buckets"],
   ["ring", "/console/ring", "Ring"],
   ["nodes", "/console/nodes", "Nodes"],
+  ["layout", "/console/layout", "Layout"],
   ["conflicts", "/console/conflicts", "Conflicts"],
   ["activity", "/console/activity", "Activity"],
   ["keys", "/console/keys", "Keys"],
 ];
 
 /** The navigation entry of pages that have none of their own. */
-const OF_PAGE = { access: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
+const OF_PAGE = { access: "buckets", web: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
 const words = h("p", {});

@@ -72,7 +72,9 @@ pub(super) async fn locate(
 ) -> ApiResult<(Position, v1::Location)> {
     validate_key(&request.key)?;
     let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::get(&request.key))
+        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
+        .await?
+        .judge(None)
         .await?;
     let location = backend.server.locate(&bucket, &request.key).await?;
     let names = NodeNames::of(backend);
@@ -93,7 +95,7 @@ fn view(view: &ClusterView, health: &HealthSummary, names: &NodeNames) -> v1::Cl
         kind: finding.kind.name().to_owned(),
         level: level(finding.kind.level()).into(),
         message: finding.text.clone(),
-        what_to_do: finding.kind.advice().to_owned(),
+        what_to_do: finding.advice.clone(),
     });
     v1::ClusterView {
         node: Some(names.node(view.node)),

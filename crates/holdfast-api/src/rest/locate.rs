@@ -47,7 +47,7 @@ pub(super) struct KeyLocation {
     partition: u16,
     /// The first this many nodes of the preference list store the key
     homes: u8,
-    /// All members, preferred first
+    /// The homes, then the members that can stand in
     preference_list: Vec<Node>,
 }
 
@@ -100,7 +100,8 @@ pub(super) async fn located(
     key: Option<&str>,
 ) -> ApiResult<(Position, KeyLocation)> {
     let key = key.ok_or_else(|| Problem::bad_request("key is missing", "use ?key="))?;
-    let bucket = app.backend.bucket(caller, bucket, WantedAction::get(key)).await?;
+    let opened = app.backend.open_object(caller, bucket, WantedAction::get(key)).await?;
+    let bucket = opened.judge(None).await?;
     let location = app.backend.server.locate(&bucket, key).await?;
     let json = KeyLocation {
         status: Success::Success,

@@ -8,6 +8,7 @@
 //! from the same list, so they cannot disagree.
 
 mod authentication;
+mod bucket_configuration;
 mod bucket_policy;
 mod buckets;
 mod chord;
@@ -17,10 +18,12 @@ mod events;
 mod free_space;
 mod health;
 mod inputs;
+mod join_token;
 mod json;
 mod key_rights;
 mod keys;
 mod layout;
+mod layout_change;
 mod limited_keys;
 mod list;
 mod locate;
@@ -30,11 +33,13 @@ mod object;
 mod object_json;
 mod openapi;
 mod orphans;
+mod ownership;
 mod problem_responses;
 mod query;
 mod repair;
 mod secrets;
 mod share;
+mod shared_keys;
 mod stats;
 mod stream;
 mod transfers;
@@ -51,6 +56,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_s3::signature::SignedPayload;
+use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -103,6 +109,8 @@ pub(crate) struct RestState {
     backend: Arc<Backend>,
     root_key_id: Option<String>,
     region: String,
+    s3_advertise: String,
+    website_hosts: WebsiteHosts,
     watch: ClusterWatch,
     orphans: metrics::OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
@@ -117,6 +125,8 @@ impl RestApp {
             backend: Arc::clone(&backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
+            s3_advertise: config.s3_advertise.clone(),
+            website_hosts: config.website_hosts.clone(),
             orphans: metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
@@ -297,6 +307,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             bucket_policy::replace,
             bucket_policy::remove
         ))
+        .routes(routes!(ownership::read, ownership::change))
         .routes(routes!(list::list, upload::post_form))
         .routes(routes!(
             object::read,
@@ -304,6 +315,11 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             upload::put,
             upload::post,
             object::delete
+        ))
+        .routes(routes!(
+            bucket_configuration::read,
+            bucket_configuration::replace,
+            bucket_configuration::remove
         ))
         .routes(routes!(meta::read))
         .routes(routes!(orphans::count))
@@ -326,6 +342,9 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(events::follow))
         .routes(routes!(stream::follow))
         .routes(routes!(layout::read))
+        .routes(routes!(layout_change::status))
+        .routes(routes!(layout_change::preview))
+        .routes(routes!(layout_change::apply))
         .routes(routes!(stats::read))
         .routes(routes!(cluster::begin_maintenance, cluster::end_maintenance))
         .routes(routes!(repair::report, repair::begin))
@@ -334,7 +353,9 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::delete))
         .routes(routes!(keys::disable))
         .routes(routes!(keys::enable))
+        .routes(routes!(keys::replace_user, keys::remove_user))
         .routes(routes!(keys::replace_policy, keys::remove_policy))
+        .routes(routes!(join_token::create))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))
         .routes(routes!(health::live))

@@ -28,6 +28,7 @@ use holdfast_core::repair::RepairReport;
 use holdfast_core::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::client::ClusterClient;
 use holdfast_node::peer::PeerStatus;
+use holdfast_node::runtime::RunningNode;
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -72,6 +73,11 @@ pub trait NodeControl: Send + Sync {
 
     /// How far this node's data have followed the layout.
     fn move_progress(&self) -> (HandoverStage, MoveStats);
+    /// The node's runtime. `None` if the node has no network.
+    fn running(&self) -> Option<&RunningNode> {
+        None
+    }
+
     fn chord_table(&self) -> ChordTable;
     /// `None` if the node keeps its data in memory.
     fn disk(&self) -> Option<DiskGauge>;

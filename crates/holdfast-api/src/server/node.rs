@@ -139,6 +139,10 @@ impl NodeControl for NodeServer {
         self.running.move_progress()
     }
 
+    fn running(&self) -> Option<&RunningNode> {
+        Some(&self.running)
+    }
+
     fn disk(&self) -> Option<DiskGauge> {
         Some(self.running.disk_gauge())
     }

@@ -159,7 +159,8 @@ impl WatchTask {
             Some(WatchMessage::Happened(event)) => self.state.publish(frame("happened", &event)),
             Some(WatchMessage::SignedOut(session)) => self.sessions.end(&session, now_ms()),
             Some(WatchMessage::ReportWanted) => self.state.send_report(Some(from)),
-            Some(WatchMessage::Report(report)) => self.state.receive_report(from, report),
+            Some(WatchMessage::SizeWanted) => self.state.send_size(from),
+            Some(WatchMessage::Report(report)) => self.state.receive_report(from, *report),
             None => {}
         }
     }
@@ -197,6 +198,10 @@ impl WatchTask {
     fn tick(&mut self) {
         let now = Instant::now();
         self.watchers.retain(|_, until| *until > now);
+        let epoch = self.state.backend.server.node().map(|node| node.layout().epoch());
+        if epoch != self.ring.as_ref().map(|ring| ring.epoch) {
+            self.ring = self.state.backend.preference_lists();
+        }
         self.publish_requests();
         if self.events > EVENTS_PER_TICK {
             let missed = EventNotice::Missed((self.events - EVENTS_PER_TICK) as u64);
@@ -211,7 +216,7 @@ impl WatchTask {
             self.state.send_datagram(None, &WatchMessage::Watching.encode());
         }
         // The answers arrive before the next view.
-        if is_listened_to && self.ticks % STATS_EVERY == STATS_EVERY - 1 {
+        if is_listened_to && (self.ticks == 0 || self.ticks % STATS_EVERY == STATS_EVERY - 1) {
             self.state.ask_for_reports();
         }
         let is_due = self.ticks.is_multiple_of(STATS_EVERY);

@@ -11,14 +11,12 @@
 mod page;
 pub(crate) mod rows;
 
-use http::Method;
-
 use crate::body::BodyKind;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::operation::{S3Operation, Unset};
 use crate::request::S3Head;
-pub use rows::PUT_OBJECT;
+pub use rows::{EXPECTED_OWNER, PUT_OBJECT};
 use rows::{HEADERS, MISSING_FEATURES, PARAMETERS, ROWS, SUB_RESOURCES, WITHOUT_EFFECT};
 
 /// An operation of S3 that Holdfast answers.
@@ -72,7 +70,6 @@ pub fn route(request: &S3Head) -> S3Result<&'static OperationRow> {
                 .find(|(name, value)| lists(SUB_RESOURCES, name, value))
             {
                 Some((name, _)) => S3Error::not_implemented(&format!("{method} of the sub-resource {name}")),
-                None if method == Method::OPTIONS => S3Error::not_implemented("CORS"),
                 None if target == Target::Service => S3Error::not_implemented(&format!("{method} /")),
                 None => MethodNotAllowed
                     .because("The specified method is not allowed against this resource.")
@@ -164,6 +161,8 @@ impl OperationRow {
             Ok(())
         } else if lists(self.refused, name, value) {
             Err(S3Error::not_implemented(&format!("{} with {name}", self.name)).with("Header", name))
+        } else if name == EXPECTED_OWNER {
+            Ok(())
         } else {
             refuse_unkept(name, value)
         }

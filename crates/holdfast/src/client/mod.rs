@@ -5,11 +5,16 @@
 //! standard error.
 
 pub mod admin_signature;
+pub mod authority;
 pub mod body_upload;
 pub mod bucket;
+mod bucket_configuration;
+mod bucket_cors;
 pub mod bucket_policy;
+mod bucket_website;
 pub mod cluster;
 pub mod conditions;
+mod confirm;
 pub mod connect_error;
 pub mod connection;
 pub mod copy;
@@ -19,8 +24,10 @@ pub mod env;
 pub mod file_tree;
 pub mod free_space;
 pub mod health;
+mod join_token;
 pub mod key;
 pub mod key_rights;
+pub mod layout;
 pub mod list;
 pub mod local_node;
 pub mod member_endpoints;
@@ -43,3 +50,4 @@ pub mod sync;
 pub mod transfer;
 pub mod upload;
 pub mod uri;
+mod users;
