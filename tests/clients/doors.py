@@ -29,9 +29,10 @@ COMMONS = "commons"
 class Key(NamedTuple):
     id: str
     secret: str
+    token: str | None = None
 
     def signer(self) -> Signer:
-        return Signer(self.secret, key_id=self.id)
+        return Signer(self.secret, key_id=self.id, token=self.token)
 
 
 ROOT, NOBODY = Key(ACCESS_KEY, SECRET_KEY), Key("", "")

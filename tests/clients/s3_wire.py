@@ -64,8 +64,9 @@ def header_lines(value: str | list[str]) -> list[str]:
 class Signer:
     """The SigV4 signatures of one request. Each signature of a chunk covers the one before."""
 
-    def __init__(self, secret: str = SECRET_KEY, age_s: int = 0, key_id: str = ACCESS_KEY) -> None:
+    def __init__(self, secret: str = SECRET_KEY, age_s: int = 0, key_id: str = ACCESS_KEY, token: str | None = None) -> None:
         self.key_id = key_id
+        self.session = {"x-amz-security-token": token} if token else {}
         self.date = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() - age_s))
         self.scope = f"{self.date[:8]}/{REGION}/s3/aws4_request"
         self.key = f"AWS4{secret}".encode()
@@ -82,7 +83,7 @@ class Signer:
 
     def authorize(self, method: str, target: str, headers: Headers) -> Headers:
         """The headers with a date and a signature. Their names must be in lower case."""
-        headers = dict(sorted({**headers, "x-amz-date": self.date}.items()))
+        headers = dict(sorted({**headers, **self.session, "x-amz-date": self.date}.items()))
         path, _, query = target.partition("?")
         pairs = sorted((quote(name, ""), quote(value, "")) for name, value in parse_qsl(query, keep_blank_values=True))
         lines = [f"{name}:{' '.join(','.join(header_lines(value)).split())}" for name, value in headers.items()]

@@ -47,7 +47,7 @@ expected-statuses = [{usual}, "400", "412"]
 
 # Nor that a string holds a policy, which fields exclude each other, and that an end lies in the future.
 [[operations]]
-include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy"]
+include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy", "set_role", "delete_role", "delete_provider"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
@@ -68,6 +68,8 @@ expected-statuses = [{usual}, "412", "416"]
 # callers who own different objects, of which REST has none.
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
 # A request that replaced the admin token would end the run.
+# A node would connect to whatever issuer is made up.
+EXCLUDED += ["--exclude-operation-id", "set_provider"]
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 

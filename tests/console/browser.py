@@ -86,7 +86,7 @@ def sign_in(page, key, secret, lands_on="Ring"):
     page.goto("/console/ring")
     page.get_by_label("Access key ID").fill(key)
     page.get_by_label("Secret access key").fill(secret)
-    page.get_by_role("button", name="Sign in").click()
+    page.get_by_role("button", name="Sign in", exact=True).click()
     page.get_by_role("heading", name=lands_on, exact=True).wait_for()
 
 

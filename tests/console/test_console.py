@@ -19,6 +19,7 @@ import objects  # noqa: E402
 from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_in, violations  # noqa: E402
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
 from load import load  # noqa: E402
+from provider import provider  # noqa: E402
 from rights import rights  # noqa: E402
 from web import web  # noqa: E402
 
@@ -648,4 +649,5 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     palette(opened)
     rights(opened)
     web(opened)
+    provider(opened)
 finish()

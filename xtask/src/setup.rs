@@ -23,6 +23,11 @@ const TOOLS: &[Tool] = &[
         package: "python3-venv",
     },
     Tool {
+        program: "openssl",
+        probe: &["version"],
+        package: "openssl",
+    },
+    Tool {
         program: "curl",
         probe: &["--version"],
         package: "curl",

@@ -21,6 +21,7 @@ use crate::link_keys;
 use crate::operations::{Backend, Caller, OperationError, RequestSource};
 use crate::problem::{ApiResult, Problem};
 use crate::serve::{ApiConfig, ConnectionInfo};
+use crate::sts;
 use crate::tickets::LONG_REQUESTS;
 
 /// Principal of a request that carries the admin token.
@@ -68,6 +69,12 @@ impl Authenticator {
         s3_operation: Option<&str>,
         source: RequestSource,
     ) -> Result<(Caller, SignedPayload), SignerError> {
+        // A token that comes with an ordinary key is left over in the client's environment.
+        if let Some(token) = &signature.session_token
+            && signature.key_id.starts_with(sts::token::ID_PREFIX)
+        {
+            return Box::pin(self.temporary_signer(signature, token, source)).await;
+        }
         if s3_operation == Some("GetObject") && signature.key_id.starts_with(link_keys::KEY_ID_PREFIX) {
             let ended = || ErrorCode::AccessDenied.because("This link was changed or taken back. Ask for a new one.");
             // In a box, because the future of every request would otherwise have room for it.
@@ -92,6 +99,9 @@ impl Authenticator {
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
     /// disabled or deleted.
     pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> Result<Option<Caller>, ReadFault> {
+        if let Some(token) = subject.strip_prefix(sts::rights::SUBJECT_PREFIX) {
+            return self.resume_temporary(token, source).await;
+        }
         let id = match subject {
             ADMIN => return Ok(Some(Caller::admin(source))),
             KEY_NAMED_ADMIN => ADMIN,
@@ -186,7 +196,9 @@ impl Caller {
     /// Its name in a session or a grant. Operators choose some ids, so the principal alone does not
     /// tell an access key from the admin token.
     pub(crate) fn subject(&self) -> &str {
-        if self.principal == ADMIN && !self.is_admin_token {
+        if let Some(key) = &self.temporary {
+            &key.subject
+        } else if self.principal == ADMIN && !self.is_admin_token {
             KEY_NAMED_ADMIN
         } else {
             &self.principal
@@ -275,6 +287,9 @@ pub(crate) fn revocation() -> Problem {
 fn unverified(error: S3Error) -> Problem {
     if error.code == ErrorCode::InvalidAccessKeyId {
         return denied("the access key does not exist or is disabled");
+    }
+    if matches!(error.code, ErrorCode::ExpiredToken | ErrorCode::InvalidToken) {
+        return Problem::new(StatusCode::FORBIDDEN, "denied", error.message, "ask STS again");
     }
     if error.code == ErrorCode::RequestTimeTooSkewed {
         let advice = "correct the clock of the client or of the node";

@@ -6,6 +6,7 @@
 //! - [`s3`], [`rest`], [`grpc`]: the protocols
 //! - `console`: the web console; `watch`: what it shows of the whole cluster
 //! - `health`: judges the cluster, for people, scripts and alerts
+//! - `sts`: temporary keys, roles and OpenID Connect
 //! - [`ingest`]: receives the body of a write
 //! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
@@ -32,6 +33,7 @@ pub mod rest;
 pub mod s3;
 pub mod serve;
 pub mod server;
+mod sts;
 mod tickets;
 mod watch;
 

@@ -48,6 +48,10 @@ error_codes! {
     INTERNAL_SERVER_ERROR: InternalError;
     NOT_IMPLEMENTED: NotImplemented;
     SERVICE_UNAVAILABLE: ServiceUnavailable SlowDown;
+    // Temporary keys, and the Security Token Service.
+    BAD_REQUEST: ExpiredToken ExpiredTokenException IDPCommunicationError InvalidAction InvalidIdentityToken
+        InvalidToken MalformedPolicyDocument PackedPolicyTooLarge ValidationError;
+    FORBIDDEN: InvalidClientTokenId MissingAuthenticationToken;
 }
 
 impl ErrorCode {

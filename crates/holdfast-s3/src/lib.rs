@@ -37,6 +37,7 @@ pub mod range;
 pub mod request;
 pub mod response;
 pub mod signature;
+pub mod sts;
 pub mod table;
 pub mod time;
 pub mod url;

@@ -15,7 +15,7 @@ const LISTED: &AsciiSet = &PATH.remove(b'*');
 /// Far more than any operation has. It bounds the searches among them.
 const PARAMETERS_MAX: usize = 256;
 
-pub(crate) fn encode_component(text: &str) -> Cow<'_, str> {
+pub fn encode_component(text: &str) -> Cow<'_, str> {
     utf8_percent_encode(text, COMPONENT).into()
 }
 

@@ -14,8 +14,10 @@ use crate::client::health::HealthArgs;
 use crate::client::key::KeyCommand;
 use crate::client::list::LsArgs;
 use crate::client::object::{CatArgs, StatArgs};
+use crate::client::oidc::{self, OidcCommand};
 use crate::client::remove::RmArgs;
 use crate::client::repair::RepairArgs;
+use crate::client::role::{self, RoleCommand};
 use crate::client::secret::{self, SecretCommand};
 use crate::client::share::ShareArgs;
 use crate::client::sync::SyncArgs;
@@ -84,6 +86,12 @@ pub enum CliCommand {
     /// List the secrets of the cluster, or replace one
     #[command(subcommand)]
     Secret(SecretCommand),
+    /// Manage roles, which give rights to temporary keys
+    #[command(subcommand)]
+    Role(RoleCommand),
+    /// Manage OpenID Connect providers
+    #[command(subcommand)]
+    Oidc(OidcCommand),
     /// Show details of a bucket, change its policy, or recover objects of a deleted one
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -128,6 +136,8 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Rm(args) => remove::run(args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secret::run(command, json).await,
+        CliCommand::Role(command) => role::run(command, json).await,
+        CliCommand::Oidc(command) => oidc::run(command, json).await,
         CliCommand::Bucket(command) => bucket::run(command, json).await,
         CliCommand::Cluster(command) => cluster::run(command, json).await,
         CliCommand::Locate(args) => cluster::locate(args, json).await,

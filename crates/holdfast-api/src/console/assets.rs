@@ -40,6 +40,7 @@ files![
     "js/share.js",
     "js/policy.js",
     "js/rights.js",
+    "js/roles.js",
     "js/pages/access.js",
     "js/pages/signin.js",
     "js/pages/web.js",

@@ -40,7 +40,7 @@ pub(crate) fn check_element(sessions: &Sessions, request: &Parts, now_ms: u64) -
 }
 
 fn check(sessions: &Sessions, request: &Parts, now_ms: u64, is_meant: bool) -> SessionCookie {
-    let Some(cookie) = cookie(request) else {
+    let Some(cookie) = cookie(request, COOKIE_NAME) else {
         return SessionCookie::Missing;
     };
     if !is_meant || !is_same_origin(request) {
@@ -65,12 +65,12 @@ pub(crate) fn is_same_origin(request: &Parts) -> bool {
     site_agrees && origin_agrees
 }
 
-fn cookie(request: &Parts) -> Option<&str> {
+pub(super) fn cookie<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
     let lines = request.headers.get_all(COOKIE).iter();
     let pairs = lines
         .filter_map(|line| line.to_str().ok())
         .flat_map(|line| line.split(';'));
-    let mut named = pairs.filter_map(|pair| pair.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='));
+    let mut named = pairs.filter_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='));
     named.next()
 }
 

@@ -8,6 +8,7 @@
 mod assets;
 mod csrf;
 mod preview;
+pub(crate) mod provider_sign_in;
 mod session;
 pub(crate) mod sign_in;
 mod sign_outs;

@@ -24,8 +24,8 @@ pub(crate) const SESSION_MS: u64 = 15 * 60 * 1000;
 const RENEWABLE_MS: u64 = 12 * 3600 * 1000;
 /// Signed-out sessions remembered at most.
 const SIGNED_OUT_MAX: usize = 4096;
-/// Longer cookies are refused unread. A principal is at most an access key's id.
-const COOKIE_CHARS_MAX: usize = 1024;
+/// Longer cookies are refused unread. Browsers keep none that is longer.
+const COOKIE_CHARS_MAX: usize = 4096;
 /// Session id, process id, beginning and end.
 const FIXED_BYTES: usize = 16 + 8 + 8 + 8;
 const CODE_BYTES: usize = 32;

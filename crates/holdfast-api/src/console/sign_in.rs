@@ -42,14 +42,10 @@ pub(crate) struct Credentials {
 /// `POST /console/session`: signs in.
 pub(crate) async fn sign_in(
     State(authenticator): State<Arc<RestAuthenticator>>,
-    Extension(source): Extension<RequestSource>,
     request: Request<Body>,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    if !head.headers.contains_key(HEADER) || !is_same_origin(&head) {
-        return Err(cross_origin());
-    }
-    authenticator.verifier.require_private(&source)?;
+    check_sign_in(&authenticator, &head)?;
     let credentials: Credentials = document(body).await?;
     let Some(caller) = verified(&authenticator, &credentials).await? else {
         tokio::time::sleep(REFUSED_AFTER).await;
@@ -60,9 +56,23 @@ pub(crate) async fn sign_in(
             "check both; `holdfast key create NAME` creates a new key",
         ));
     };
+    begin_session(&authenticator, &caller).await
+}
+
+/// Refuses a sign-in that another page has sent, or that strangers could read.
+pub(super) fn check_sign_in(authenticator: &RestAuthenticator, head: &Parts) -> Result<(), Problem> {
+    match head.extensions.get::<RequestSource>() {
+        Some(source) if head.headers.contains_key(HEADER) && is_same_origin(head) => {
+            authenticator.verifier.require_private(source)
+        }
+        _ => Err(cross_origin()),
+    }
+}
+
+pub(super) async fn begin_session(authenticator: &RestAuthenticator, caller: &Caller) -> Result<Response, Problem> {
     let ticket = authenticator.verifier.ticket(caller.subject(), SESSIONS).await?;
     let session = authenticator.sessions.begin(ticket, now_ms());
-    Ok(signed_in(&authenticator, &caller, &session))
+    Ok(signed_in(authenticator, caller, &session))
 }
 
 /// `GET /console/session`: who is signed in and until when. It also renews the session.
@@ -132,7 +142,7 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
 fn signed_in(authenticator: &RestAuthenticator, caller: &Caller, session: &Session) -> Response {
     let body: Value = json!({
         "status": "success",
-        "principal": caller.principal,
+        "principal": caller.temporary.as_ref().map_or(&caller.principal, |key| &key.token.name),
         "manages_keys": caller.manages_keys,
         "limited": caller.is_limited(),
         "until": format_time(session.until_ms),

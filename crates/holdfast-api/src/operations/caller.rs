@@ -10,6 +10,7 @@ use http::{HeaderMap, HeaderValue};
 
 use super::OperationError;
 use crate::clock::now_ms;
+use crate::sts::rights::TemporaryKey;
 
 /// The client of a request.
 #[derive(Clone, Default, Debug)]
@@ -28,6 +29,7 @@ pub struct Caller {
     pub policies: Option<Vec<Arc<str>>>,
     /// The policy of a temporary key, which must allow every request, too.
     pub session_policy: Option<Arc<str>>,
+    pub temporary: Option<Arc<TemporaryKey>>,
     pub source: RequestSource,
 }
 

@@ -46,6 +46,7 @@ pub use put::{CommittedObject, WriteOptions};
 pub(crate) use rights::{acl_of, ownership_of};
 
 use crate::server::{NotReady, PreferenceLists, Server, SharedReadiness};
+use crate::sts::discovery::MetadataCache;
 use samples::RequestSamples;
 
 /// What the front ends of one server share.
@@ -56,6 +57,7 @@ pub struct Backend {
     pub body_idle_timeout: Duration,
     pub(crate) samples: RequestSamples,
     configurations: configurations::ConfigurationCache,
+    pub(crate) providers: MetadataCache,
     readiness: SharedReadiness,
     policies: policy_cache::PolicyCache,
     cluster_id: OnceLock<String>,
@@ -70,6 +72,7 @@ impl Backend {
             body_idle_timeout,
             samples: RequestSamples::new(),
             configurations: configurations::ConfigurationCache::default(),
+            providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),
             policies: policy_cache::PolicyCache::default(),
             cluster_id: OnceLock::new(),

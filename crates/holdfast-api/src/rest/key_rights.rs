@@ -92,7 +92,7 @@ const fn right(name: RightName) -> KeyRight {
     }
 }
 
-fn until_s(text: &str) -> ApiResult<u64> {
+pub(super) fn until_s(text: &str) -> ApiResult<u64> {
     match parse_iso_date(text) {
         Some(until_s) if until_s > now_ms() / 1_000 => Ok(until_s),
         Some(_) => Err(Problem::bad_request(

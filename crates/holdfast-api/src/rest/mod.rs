@@ -33,8 +33,10 @@ mod openapi;
 mod orphans;
 mod ownership;
 mod problem_responses;
+mod providers;
 mod query;
 mod repair;
+mod roles;
 mod secrets;
 mod share;
 mod shared_keys;
@@ -52,7 +54,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use holdfast_s3::signature::SignedPayload;
 use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
@@ -61,7 +63,7 @@ use tower_service::Service;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::console::{self, sign_in};
+use crate::console::{self, provider_sign_in, sign_in};
 use crate::operations::{Backend, Caller};
 use crate::problem::{ApiResult, Problem};
 use crate::request_id;
@@ -270,6 +272,8 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
         (Some("secrets"), _) => "secrets",
+        (Some("roles"), _) => "roles",
+        (Some("oidc"), _) => "oidc",
         (Some("orphans"), _) => "orphans",
         (Some("repair"), _) => "repair",
         (Some("free-space"), _) => "free-space",
@@ -352,6 +356,10 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(keys::replace_policy, keys::remove_policy))
         .routes(routes!(secrets::list))
         .routes(routes!(secrets::replace))
+        .routes(routes!(roles::list))
+        .routes(routes!(roles::set, roles::delete))
+        .routes(routes!(providers::list))
+        .routes(routes!(providers::set, providers::delete))
         .routes(routes!(health::live))
         .routes(routes!(health::ready))
         .routes(routes!(metrics::read))
@@ -369,6 +377,11 @@ fn console_router(authenticator: Arc<RestAuthenticator>) -> Router<()> {
         .route("/console/{*page}", get(console::page))
         .route("/console/assets/{version}/{*name}", get(console::file))
         .route("/console/session", session)
+        .route("/console/providers", get(provider_sign_in::list))
+        .route(
+            "/console/providers/{name}",
+            post(provider_sign_in::begin).put(provider_sign_in::finish),
+        )
         .with_state(authenticator)
 }
 

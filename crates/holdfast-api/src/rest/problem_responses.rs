@@ -53,6 +53,10 @@ groups! {
     NoSuchKey {
         404 "The access key does not exist",
     }
+    /// The role or provider does not exist.
+    NoSuchName {
+        404 "Nothing has this name",
+    }
     /// The upload does not exist.
     NoSuchUpload {
         404 "The bucket does not exist, or there is no open upload with this id",

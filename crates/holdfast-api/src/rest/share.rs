@@ -87,7 +87,7 @@ pub(super) async fn share(
         &key,
         expires_s,
     )?;
-    let until_ms = (now_s + expires_s) * 1_000;
+    let until_ms = caller.at_most_until_s(now_s + expires_s) * 1_000;
     Ok(SortedJson(SharedLink {
         status: Success::Success,
         bucket: bucket.name.clone(),

@@ -10,6 +10,7 @@ mod errors;
 mod listings;
 mod long_copy;
 mod memory_budget;
+mod sts;
 mod website;
 
 use std::sync::Arc;
@@ -141,6 +142,9 @@ impl S3App {
         log: &AccessLogEntry,
     ) -> S3Result<Response<Body>> {
         let mut request = S3Head::parse(head, &self.endpoint)?;
+        if request.bucket.is_empty() && request.head.method == http::Method::POST {
+            return Ok(Box::pin(self.sts(&request.head, source, body, log)).await);
+        }
         let row = table::route(&request)?;
         log.note().identify(row.name, None);
         let form = match row.body {
@@ -165,7 +169,13 @@ impl S3App {
                 None => request.signature(&self.endpoint, now_s)?,
             };
             let verified = self.authenticator.signer(&signature, Some(row.name), source).await?;
-            log.note().identify(row.name, Some(signature.key_id));
+            // The id of a temporary key does not tell whose it is.
+            let who = verified
+                .0
+                .temporary
+                .as_ref()
+                .map_or(signature.key_id, |_| verified.0.principal.clone());
+            log.note().identify(row.name, Some(who));
             verified
         };
 

@@ -75,7 +75,7 @@ impl FormFields {
         self.0.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 

@@ -4,6 +4,7 @@ pub mod acls;
 pub mod buckets;
 pub mod listings;
 pub mod reads;
+pub mod sts;
 pub mod writes;
 
 use bytes::Bytes;

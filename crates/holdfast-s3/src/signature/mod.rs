@@ -21,10 +21,13 @@ use v4::{ChunkSignatures, Scope, SignedHead};
 pub use without_secret::DetachedSignature;
 
 pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
+pub const SECURITY_TOKEN: &str = "x-amz-security-token";
 
 /// A signature that is well-formed and valid at this time, but not verified yet.
 pub struct Signature {
     pub key_id: String,
+    /// It need not be signed, because the secret of a temporary key fits only its own token.
+    pub session_token: Option<String>,
     provided: String,
     signed: Signed,
 }

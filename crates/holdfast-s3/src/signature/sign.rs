@@ -73,7 +73,7 @@ impl RequestSigner<'_> {
     }
 
     fn canonical(&self, head: &Parts, names: &str, payload: &str) -> S3Result<SignedHead> {
-        let (_, scope) = Scope::parse(&self.credential(), &time::amz_date(self.now_s), InvalidArgument)?;
+        let (_, scope) = Scope::parse(&self.credential(), &time::amz_date(self.now_s), "s3", InvalidArgument)?;
         SignedHead::new(head, &Parameters::parse(head.uri.query())?, scope, names, payload)
     }
 }

@@ -4,7 +4,7 @@
 use http::Method;
 
 use super::v4::{SKEW_S_MAX, refuse_expired};
-use super::{Signature, Signed};
+use super::{SECURITY_TOKEN, Signature, Signed};
 use crate::error::ErrorCode::{AccessDenied, InvalidRequest};
 use crate::error::{S3Error, S3Result};
 use crate::form::FormFields;
@@ -73,6 +73,7 @@ pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3R
     }
     Ok(Signature {
         key_id: query.text("AWSAccessKeyId"),
+        session_token: headers::value(&head.headers, SECURITY_TOKEN).map(String::from),
         provided: query.text("Signature"),
         signed: Signed::V2(strings),
     })
@@ -84,6 +85,7 @@ pub(crate) fn of_form(form: &FormFields, endpoint: &S3Endpoint) -> S3Result<Sign
     }
     Ok(Signature {
         key_id: form.required("awsaccesskeyid")?.to_owned(),
+        session_token: form.get(SECURITY_TOKEN).map(String::from),
         provided: form.required("signature")?.to_owned(),
         signed: Signed::V2(vec![form.required("policy")?.to_owned()]),
     })

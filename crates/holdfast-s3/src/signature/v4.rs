@@ -9,7 +9,7 @@ use http::header::{AUTHORIZATION, DATE};
 use http::request::Parts;
 use sha2::{Digest, Sha256};
 
-use super::{CONTENT_SHA256, KeyMaterial, Signature, Signed, SignedPayload, hmac, mismatch, v2};
+use super::{CONTENT_SHA256, KeyMaterial, SECURITY_TOKEN, Signature, Signed, SignedPayload, hmac, mismatch, v2};
 use crate::checksum::{from_hex, hex};
 use crate::error::ErrorCode::{
     self, AccessDenied, AuthorizationHeaderMalformed, AuthorizationQueryParametersError, InvalidArgument,
@@ -29,6 +29,19 @@ pub(super) const SKEW_S_MAX: u64 = 15 * 60;
 
 /// Reads the signature in `Authorization`.
 pub fn of_header(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<Signature> {
+    // Old versions of curl send no hash, and sign that of an empty body.
+    let payload = headers::value(&head.headers, CONTENT_SHA256).unwrap_or(EMPTY_SHA256.into());
+    of_service(head, query, "s3", &payload, now_s)
+}
+
+/// The same for any service, with the hash of the body.
+pub(crate) fn of_service(
+    head: &Parts,
+    query: &Parameters,
+    service: &str,
+    payload: &str,
+    now_s: u64,
+) -> S3Result<Signature> {
     let header = |name| headers::value(&head.headers, name);
     let value = headers::value(&head.headers, AUTHORIZATION).unwrap_or_default();
     let fields = value.strip_prefix(ALGORITHM).ok_or_else(v2::unsupported)?;
@@ -43,15 +56,14 @@ pub fn of_header(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<Signa
         Some(time::parse_http_date(&date).map_or(date, |unix_s| time::amz_date(unix_s).into()))
     });
     let date = date.ok_or_else(|| AccessDenied.because("A signature needs the header x-amz-date or Date."))?;
-    let (key_id, scope) = Scope::parse(field("Credential")?, &date, AuthorizationHeaderMalformed)?;
+    let (key_id, scope) = Scope::parse(field("Credential")?, &date, service, AuthorizationHeaderMalformed)?;
     if scope.signed_s.abs_diff(now_s) > SKEW_S_MAX {
         return Err(scope.skewed(now_s));
     }
-    // Old versions of curl send no hash, and sign that of an empty body.
-    let payload = header(CONTENT_SHA256).unwrap_or(EMPTY_SHA256.into());
-    let signed = SignedHead::new(head, query, scope, field("SignedHeaders")?, &payload)?;
+    let signed = SignedHead::new(head, query, scope, field("SignedHeaders")?, payload)?;
     Ok(Signature {
         key_id,
+        session_token: headers::value(&head.headers, SECURITY_TOKEN).map(String::from),
         provided: field("Signature")?.to_owned(),
         signed: Signed::HeadV4(signed),
     })
@@ -73,7 +85,7 @@ pub(crate) fn of_url(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<S
             "X-Amz-Expires must be a number of seconds up to {EXPIRES_S_MAX}: one week."
         )));
     };
-    let (key_id, scope) = Scope::parse(field("X-Amz-Credential")?, field("X-Amz-Date")?, code)?;
+    let (key_id, scope) = Scope::parse(field("X-Amz-Credential")?, field("X-Amz-Date")?, "s3", code)?;
     if scope.signed_s > now_s + SKEW_S_MAX {
         return Err(scope.skewed(now_s));
     }
@@ -85,6 +97,7 @@ pub(crate) fn of_url(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<S
     }
     Ok(Signature {
         key_id,
+        session_token: headers::value(&head.headers, SECURITY_TOKEN).map(String::from),
         provided: field("X-Amz-Signature")?.to_owned(),
         signed: Signed::HeadV4(signed),
     })
@@ -98,10 +111,12 @@ pub(crate) fn of_form(form: &FormFields) -> S3Result<Signature> {
     let (key_id, scope) = Scope::parse(
         form.required("x-amz-credential")?,
         form.required("x-amz-date")?,
+        "s3",
         InvalidArgument,
     )?;
     Ok(Signature {
         key_id,
+        session_token: form.get(SECURITY_TOKEN).map(String::from),
         provided: form.required("x-amz-signature")?.to_owned(),
         signed: Signed::PolicyV4(scope, form.required("policy")?.to_owned()),
     })
@@ -129,13 +144,13 @@ pub(super) struct Scope {
 
 impl Scope {
     /// Splits a credential into key id and scope.
-    pub(super) fn parse(credential: &str, date: &str, code: ErrorCode) -> S3Result<(String, Self)> {
+    pub(super) fn parse(credential: &str, date: &str, service: &str, code: ErrorCode) -> S3Result<(String, Self)> {
         let signed_s = time::parse_iso_date(date).filter(|_| date.len() == 16);
         let signed_s = signed_s.ok_or_else(|| code.because("x-amz-date must look like 20260102T030405Z."))?;
         let (key_id, text) = credential.split_once('/').unwrap_or_default();
         match text
-            .strip_suffix("/s3/aws4_request")
-            .and_then(|rest| rest.split_once('/'))
+            .strip_suffix("/aws4_request")
+            .and_then(|rest| rest.strip_suffix(service)?.strip_suffix('/')?.split_once('/'))
         {
             Some((day, region)) if date.get(..8) == Some(day) && !region.contains('/') => Ok((
                 key_id.to_owned(),
@@ -145,9 +160,9 @@ impl Scope {
                     text: text.to_owned(),
                 },
             )),
-            _ => {
-                Err(code.because("The credential must be KEY/DAY/REGION/s3/aws4_request, with the day of x-amz-date."))
-            }
+            _ => Err(code.because(format!(
+                "The credential must be KEY/DAY/REGION/{service}/aws4_request, with the day of x-amz-date."
+            ))),
         }
     }
 

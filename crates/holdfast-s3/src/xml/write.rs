@@ -18,6 +18,10 @@ impl XmlWriter {
         } else {
             " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\""
         };
+        Self::document_in(namespace, root, content)
+    }
+
+    pub(crate) fn document_in(namespace: &str, root: &str, content: impl FnOnce(&mut Self)) -> Bytes {
         let mut xml = Self(String::with_capacity(1024));
         xml.0.extend([DECLARATION, "<", root, namespace, ">"]);
         content(&mut xml);

@@ -44,6 +44,15 @@ pub struct S3Args {
         help_heading = "Connection"
     )]
     pub secret_key: Option<String>,
+    /// Session token of a temporary key
+    #[arg(
+        long,
+        env = "AWS_SESSION_TOKEN",
+        value_name = "TOKEN",
+        hide_env_values = true,
+        help_heading = "Connection"
+    )]
+    pub session_token: Option<String>,
     /// Region that requests are signed for
     #[arg(
         long,
@@ -125,6 +134,9 @@ impl S3Args {
     pub fn credentials(&self) -> Result<rusty_s3::Credentials, Failure> {
         let secret = present(self.secret_key_from_file.as_deref()).or(present(self.secret_key.as_deref()));
         match (present(self.access_key.as_deref()), secret) {
+            (Some(id), Some(secret)) if let Some(token) = present(self.session_token.as_deref()) => {
+                Ok(rusty_s3::Credentials::new_with_token(id, secret, token))
+            }
             (Some(id), Some(secret)) => Ok(rusty_s3::Credentials::new(id, secret)),
             (None, None) if let Some(local_node) = LocalNode::in_environment() => {
                 let (id, secret) = local_node.root_key()?;

@@ -300,6 +300,7 @@ mod tests {
             endpoint: None,
             endpoints: Some(endpoints.join(",")),
             access_key: Some("HFEXAMPLE".to_owned()),
+            session_token: None,
             secret_key: Some("secret".to_owned()),
             region: "us-east-1".to_owned(),
             ca_bundle: None,

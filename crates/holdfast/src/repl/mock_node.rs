@@ -92,6 +92,7 @@ pub fn session(server: Option<&MockNode>) -> Session {
         endpoints: None,
         access_key: None,
         secret_key: None,
+        session_token: None,
         secret_key_from_file: None,
         region: "us-east-1".to_owned(),
         ca_bundle: None,

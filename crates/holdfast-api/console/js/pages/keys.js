@@ -5,6 +5,7 @@ import { command, confirm, h, put, state, table } from "../dom.js";
 import { when } from "../format.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
+import { rolesSheet } from "../roles.js";
 
 export async function show(main, { session, signal }) {
   const list = h("div", { class: "new" });
@@ -78,6 +79,7 @@ export async function show(main, { session, signal }) {
   if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),
     table("Secrets", [["Name"], ["Replaced"], ["Purpose", "optional"]], secrets.map((one) => [one.name, one.replaced ? when(one.replaced) : "never", one.about])),
     h("p", { class: "dim" }, "Replace one with ", h("code", {}, "holdfast secret replace NAME"), "."))), () => {});
+  if (session.manages_keys) list.after(await rolesSheet(signal).catch(problemSheet));
 }
 
 function shown(key) {

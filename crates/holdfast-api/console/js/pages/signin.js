@@ -4,8 +4,14 @@ import { send } from "../api.js";
 import { command, h, put } from "../dom.js";
 import { explain } from "../notice.js";
 
+const PROVIDERS = "/console/providers";
+
 export function show(main, begin) {
   const wrong = h("div", { role: "alert" });
+  const fail = (problem) => {
+    const [what, ...rest] = explain(problem).filter((text) => text !== "Nothing was changed.");
+    put(wrong, h("div", { class: "problem break" }, h("strong", {}, what), rest.map((text) => h("p", {}, text))));
+  };
   const input = (label, name, more = {}) => h("label", { class: "field" }, label,
     h("input", { name, autocomplete: "off", spellcheck: "false", autocapitalize: "none", ...more }));
   const id = input("Access key ID", "id", { autocomplete: "username" });
@@ -30,8 +36,7 @@ export function show(main, begin) {
         : { access_key_id: value(id), secret_access_key: value(secret) };
       begin(await send("POST", "/console/session", credentials));
     } catch (problem) {
-      const [what, ...rest] = explain(problem).filter((text) => text !== "Nothing was changed.");
-      put(wrong, h("div", { class: "problem" }, h("strong", {}, what), rest.map((text) => h("p", {}, text))));
+      fail(problem);
       go.disabled = false;
     }
   } } }, h("h1", {}, "Sign in"), wrong, id, secret, token, h("div", { class: "row" }, go, other));
@@ -47,4 +52,18 @@ export function show(main, begin) {
     h("p", { class: "dim" }, "Its data directory has ", h("code", {}, "root-key"), " and ", h("code", {}, "admin-token"), "."),
     h("p", { class: "dim small" }, "The secret is sent to this node once and not stored. Your session ends after 15 minutes without use, or when you sign out."))));
   id.querySelector("input").focus();
+
+  const leave = ({ url }) => {
+    sessionStorage.page = location.href;
+    location.assign(url);
+  };
+  send("GET", PROVIDERS).then((names) => form.append(...names.map((name) => h("button", { type: "button",
+    on: { click: () => send("POST", `${PROVIDERS}/${name}`).then(leave, fail) } }, `Sign in with ${name}`))), () => {});
+  // A provider sends the browser back to this path.
+  const provider = location.pathname.split("/console/sign-in/")[1];
+  if (!provider) return;
+  const answer = Object.fromEntries(new URLSearchParams(location.search));
+  history.replaceState(null, "", sessionStorage.page ?? "/console/");
+  if (answer.code) send("PUT", `${PROVIDERS}/${provider}`, answer).then(begin, fail);
+  else fail({ message: `the provider refused (${/\w{0,40}/.exec(answer.error)})`, whatToDo: "sign in again" });
 }

@@ -13,9 +13,12 @@ use holdfast_core::ids::{ActorId, BucketId, Dot, KEY_BYTES_MAX, NodeId, PartId, 
 use holdfast_s3::checksum::hex;
 
 use crate::server::NodeControl;
+use crate::sts::token::TOKEN_CHARS_MAX;
 
 /// First byte of every grant.
 const VERSION: u8 = 1;
+/// The same with a longer principal, which a temporary key may need.
+const VERSION_LONG: u8 = 2;
 const READ: u8 = 1;
 const WRITE: u8 = 2;
 /// Length of the MAC at the end.
@@ -23,7 +26,7 @@ const CODE_BYTES: usize = 16;
 /// Longest name of a bucket or access key. Real ones are much shorter.
 const NAME_BYTES_MAX: usize = 255;
 /// Longer grants are rejected unread.
-const BYTES_MAX: usize = 128 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX;
+const BYTES_MAX: usize = 128 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_MAX;
 
 /// The operation that a grant allows, and its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -105,14 +108,14 @@ impl Grant {
 
     fn encode(&self) -> Vec<u8> {
         let mut to = Vec::with_capacity(128 + self.key.len());
-        to.put_u8(VERSION);
+        let is_long = self.principal.len() > NAME_BYTES_MAX;
+        to.put_u8(if is_long { VERSION_LONG } else { VERSION });
         to.put_u64(self.expires_ms);
         to.put_u64(self.bucket_id.0);
-        for name in [&self.bucket, &self.principal] {
-            let name = name.as_bytes().get(..NAME_BYTES_MAX).unwrap_or(name.as_bytes());
-            to.put_u8(name.len() as u8);
-            to.put_slice(name);
-        }
+        to.put_u8(self.bucket.len() as u8);
+        to.put_slice(self.bucket.as_bytes());
+        to.put_uint(self.principal.len() as u64, if is_long { 2 } else { 1 });
+        to.put_slice(self.principal.as_bytes());
         to.put_u16(self.key.len() as u16);
         to.put_slice(self.key.as_bytes());
         match &self.may {
@@ -143,9 +146,11 @@ impl Grant {
     }
 
     fn decode(mut from: &[u8]) -> Option<Self> {
-        if from.try_get_u8().ok()? != VERSION {
-            return None;
-        }
+        let length_bytes = match from.try_get_u8().ok()? {
+            VERSION => 1,
+            VERSION_LONG => 2,
+            _ => return None,
+        };
         let expires_ms = from.try_get_u64().ok()?;
         let bucket_id = BucketId(from.try_get_u64().ok()?);
         let text = |from: &mut &[u8], length: usize| {
@@ -155,8 +160,8 @@ impl Grant {
         };
         let length = from.try_get_u8().ok()?;
         let bucket = text(&mut from, usize::from(length))?;
-        let length = from.try_get_u8().ok()?;
-        let principal = text(&mut from, usize::from(length))?;
+        let length = from.try_get_uint(length_bytes).ok()?;
+        let principal = text(&mut from, length as usize)?;
         let length = from.try_get_u16().ok()?;
         let key = text(&mut from, usize::from(length))?;
         let may = match from.try_get_u8().ok()? {

@@ -4,6 +4,7 @@
 mod configurations;
 mod mutate;
 mod rights;
+mod sts;
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use holdfast_s3::checksum::{Algorithm, base64, hex};

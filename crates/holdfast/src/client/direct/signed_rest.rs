@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_s3::headers;
+use holdfast_s3::signature::SECURITY_TOKEN;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
 use reqwest::{Client, Method, RequestBuilder, Url};
@@ -22,6 +24,7 @@ pub struct SignedRestClient {
     current: AtomicUsize,
     key_id: String,
     secret: String,
+    session_token: Option<String>,
     region: String,
 }
 
@@ -34,6 +37,7 @@ impl SignedRestClient {
             current: AtomicUsize::new(0),
             key_id: credentials.key().to_owned(),
             secret: credentials.secret().to_owned(),
+            session_token: credentials.token().map(str::to_owned),
             region: s3.region.clone(),
         })
     }
@@ -60,6 +64,7 @@ impl SignedRestClient {
             current: AtomicUsize::new(0),
             key_id,
             secret,
+            session_token: None,
             region: local_node.region().to_owned(),
         })
     }
@@ -103,6 +108,9 @@ impl SignedRestClient {
             |why: String| Failure::usage(format!("a request cannot be signed: {why}"), "check --rest-endpoint");
         let request = http::Request::builder().method(&method).uri(url.as_str()).body(());
         let (mut head, ()) = request.map_err(|error| not_signed(error.to_string()))?.into_parts();
+        if let Some(token) = &self.session_token {
+            headers::set(&mut head.headers, SECURITY_TOKEN, token);
+        }
         let signer = RequestSigner {
             key_id: &self.key_id,
             secret: &self.secret,

@@ -1,0 +1,183 @@
+//! Signs users of the console in at an OpenID Connect provider, by an authorization code with PKCE
+//! (OpenID Connect Core §3.1, RFC 7636).
+//!
+//! The browser gets a random cookie. State, nonce and code verifier are MACs of it, so any server can
+//! finish what another has begun, and no other browser can. Each provider has a redirect URI of its
+//! own, so none gets the code of another.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use base64_simd::URL_SAFE_NO_PAD;
+use holdfast_node::random::random_u128;
+use holdfast_s3::error::S3Error;
+use http::StatusCode;
+use http::header::{ORIGIN, SET_COOKIE};
+use http::request::Parts;
+use serde::Deserialize;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::csrf::cookie;
+use super::sign_in::{begin_session, check_sign_in};
+use crate::clock::now_ms;
+use crate::problem::{ApiResult, Problem};
+use crate::rest::{RestAuthenticator, document};
+use crate::sts::discovery::ProviderMetadata;
+use crate::sts::id_token::{WebIdentity, unreachable};
+use crate::sts::issue::WantedKey;
+use crate::sts::providers::{self, StoredProvider};
+
+const COOKIE_NAME: &str = "holdfast_sign_in";
+/// How long a person may take at the provider.
+const ATTEMPT_S: u64 = 10 * 60;
+const SESSION_S: u64 = 12 * 3600;
+const NAME_BYTES_MAX: usize = 64;
+
+type App = State<Arc<RestAuthenticator>>;
+
+/// What the provider has put into the redirect.
+#[derive(Deserialize, Default)]
+struct AuthorizationResponse {
+    code: String,
+    state: String,
+}
+
+struct SignInAttempt {
+    provider: StoredProvider,
+    metadata: Arc<ProviderMetadata>,
+    redirect_uri: String,
+    state: blake3::Hash,
+    nonce: String,
+    verifier: String,
+}
+
+impl SignInAttempt {
+    async fn of(app: &RestAuthenticator, name: &str, head: &Parts, cookie: &str) -> ApiResult<Self> {
+        check_sign_in(app, head)?;
+        let backend = app.backend();
+        let provider = providers::all(&backend.client)
+            .await?
+            .remove(name)
+            .filter(|provider| provider.config.console);
+        let provider = provider.ok_or_else(|| failed("the console has no such provider"))?;
+        let metadata = backend.providers.get(name, &provider.config, false).await;
+        // Behind a load balancer, only the browser knows the console's address.
+        let origin = head.headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
+        let origin = origin.ok_or_else(|| failed("the request has no header Origin"))?;
+        let redirect_uri = format!("{origin}/console/sign-in/{name}");
+        let key = backend.client.token_key("sign-in attempts").await?;
+        let mac =
+            |of: &str| blake3::keyed_hash(&key, [of, &provider.stamp, &redirect_uri, cookie].join("\n").as_bytes());
+        Ok(Self {
+            state: mac("state"),
+            nonce: mac("nonce").to_string(),
+            verifier: mac("verifier").to_string(),
+            metadata: metadata.ok_or_else(|| refused(unreachable()))?,
+            provider,
+            redirect_uri,
+        })
+    }
+}
+
+/// `GET /console/providers`: the names for the buttons of the sign-in page.
+pub(crate) async fn list(State(app): App) -> ApiResult<Json<Vec<String>>> {
+    let mut all = providers::all(&app.backend().client).await?;
+    all.retain(|_, provider| provider.config.console);
+    Ok(Json(all.into_keys().collect()))
+}
+
+/// `POST /console/providers/NAME`: where the browser must go.
+pub(crate) async fn begin(State(app): App, Path(name): Path<String>, head: Parts) -> ApiResult {
+    let cookie = format!("{}.{:x}", now_ms() / 1000 + ATTEMPT_S, random_u128());
+    let attempt = SignInAttempt::of(&app, &name, &head, &cookie).await?;
+    let config = &attempt.provider.config;
+    let scopes = if config.scopes.is_empty() {
+        "profile email".to_owned()
+    } else {
+        config.scopes.join(" ")
+    };
+    let mut url = attempt.metadata.authorization_endpoint().map_err(failed)?;
+    url.query_pairs_mut()
+        .append_pair("response_type", "code")
+        .append_pair("client_id", &config.client_id)
+        .append_pair("redirect_uri", &attempt.redirect_uri)
+        .append_pair("scope", &format!("openid {scopes}"))
+        .append_pair("state", &attempt.state.to_hex())
+        .append_pair("nonce", &attempt.nonce)
+        .append_pair(
+            "code_challenge",
+            &URL_SAFE_NO_PAD.encode_to_string(Sha256::digest(&attempt.verifier)),
+        )
+        .append_pair("code_challenge_method", "S256");
+    let secure = if attempt.redirect_uri.starts_with("https:") {
+        "; Secure"
+    } else {
+        ""
+    };
+    let cookie =
+        format!("{COOKIE_NAME}={cookie}; Path=/console; HttpOnly; SameSite=Strict; Max-Age={ATTEMPT_S}{secure}");
+    Ok(([(SET_COOKIE, cookie)], Json(json!({ "url": url.as_str() }))).into_response())
+}
+
+/// `PUT /console/providers/NAME`: redeems the code, and begins a session.
+pub(crate) async fn finish(State(app): App, Path(name): Path<String>, head: Parts, body: Body) -> ApiResult {
+    let given: AuthorizationResponse = document(body).await?;
+    let cookie = cookie(&head, COOKIE_NAME).unwrap_or_default();
+    let attempt = SignInAttempt::of(&app, &name, &head, cookie).await?;
+    let until_s = cookie.split_once('.').and_then(|(until_s, _)| until_s.parse().ok());
+    // Hashes compare in constant time.
+    if until_s < Some(now_ms() / 1000) || blake3::Hash::from_hex(&given.state).ok() != Some(attempt.state) {
+        return Err(failed("this sign-in took too long, or was begun in another window"));
+    }
+    let grant = [
+        ("grant_type", "authorization_code"),
+        ("code", given.code.as_str()),
+        ("redirect_uri", attempt.redirect_uri.as_str()),
+        ("code_verifier", attempt.verifier.as_str()),
+    ];
+    let id_token = attempt
+        .metadata
+        .redeem(&attempt.provider.config, &grant)
+        .await
+        .map_err(failed)?;
+    let who = WebIdentity::verify(app.backend(), [(name, attempt.provider)], &id_token)
+        .await
+        .map_err(refused)?;
+    let is_for_another_client = who
+        .claims
+        .get("azp")
+        .is_some_and(|party| *party != who.provider.config.client_id);
+    if who.claims["nonce"] != attempt.nonce || is_for_another_client {
+        return Err(failed("the provider's token belongs to another sign-in"));
+    }
+    let name = ["preferred_username", "email"]
+        .into_iter()
+        .find_map(|claim| who.claims[claim].as_str());
+    let name = name.unwrap_or(&who.subject);
+    let wanted = WantedKey {
+        role: None,
+        name: &name[..name.floor_char_boundary(NAME_BYTES_MAX)],
+        duration_s: SESSION_S,
+        policy: None,
+    };
+    let token = wanted.for_web(&app.backend().client, &who).await.map_err(refused)?;
+    let (_, caller) = app.verifier.issue(token).await?;
+    begin_session(&app, &caller).await
+}
+
+fn refused(error: S3Error) -> Problem {
+    failed(error.message.trim_end_matches('.'))
+}
+
+fn failed(why: impl Into<String>) -> Problem {
+    Problem::new(
+        StatusCode::FORBIDDEN,
+        "denied",
+        why,
+        "sign in again, or show this to an operator",
+    )
+}

@@ -1,0 +1,108 @@
+//! The Security Token Service on the S3 port. S3 itself has no `POST /`.
+
+use axum::body::{Body, to_bytes};
+use holdfast_s3::error::ErrorCode::ValidationError;
+use holdfast_s3::error::S3Result;
+use holdfast_s3::response::S3Response;
+use holdfast_s3::response::sts::{self as response, ACCOUNT, CallerIdentity};
+use holdfast_s3::sts::{REQUEST_BYTES_MAX, StsAction, StsRequest};
+use http::Response;
+use http::request::Parts;
+use tokio::time::timeout;
+
+use super::S3App;
+use super::memory_budget::RECEIVE_WITHIN;
+use crate::clock::now_ms;
+use crate::operations::{Caller, OperationError, RequestSource};
+use crate::serve::{AccessLogEntry, BodyError, RequestBody};
+use crate::sts::id_token::WebIdentity;
+use crate::sts::issue::WantedKey;
+use crate::sts::providers;
+
+impl S3App {
+    pub(super) async fn sts(
+        &self,
+        head: &Parts,
+        source: RequestSource,
+        body: RequestBody,
+        log: &AccessLogEntry,
+    ) -> Response<Body> {
+        let answer = self.try_sts(head, source, body, log).await;
+        answer
+            .unwrap_or_else(|error| response::error(&error, log.request_id()))
+            .map(Body::from)
+    }
+
+    async fn try_sts(
+        &self,
+        head: &Parts,
+        source: RequestSource,
+        body: RequestBody,
+        log: &AccessLogEntry,
+    ) -> S3Result<S3Response> {
+        let body = timeout(RECEIVE_WITHIN, to_bytes(Body::new(body), REQUEST_BYTES_MAX)).await;
+        let body = body
+            .map_err(|_| BodyError::Stalled)?
+            .map_err(|_| ValidationError.because("The form must arrive whole, and may have 64 KiB."))?;
+        let request = StsRequest::parse(head, &body)?;
+        log.note().identify(request.action_name, None);
+        let wanted = WantedKey {
+            role: request.role.as_deref(),
+            name: &request.session_name,
+            duration_s: request.duration_s,
+            policy: request.policy.as_deref(),
+        };
+        let (token, web) = if request.action == StsAction::AssumeRoleWithWebIdentity {
+            let all = providers::all(&self.backend.client)
+                .await
+                .map_err(OperationError::Read)?;
+            let who = WebIdentity::verify(&self.backend, all, &request.web_token).await?;
+            (wanted.for_web(&self.backend.client, &who).await?, Some(who))
+        } else {
+            let signature = StsRequest::signature(head, &body, now_ms() / 1000)?;
+            let (caller, _) = self
+                .authenticator
+                .signer(&signature, Some(request.action_name), source)
+                .await?;
+            log.note().identify(request.action_name, Some(caller.principal.clone()));
+            if request.action == StsAction::GetCallerIdentity {
+                return Ok(response::caller_identity(&identity(&caller), log.request_id()));
+            }
+            (wanted.for_key(&self.authenticator, &caller).await?, None)
+        };
+        let (key, holder) = self.authenticator.issue(token).await?;
+        log.note().identify(request.action_name, Some(holder.principal.clone()));
+        let web = web.as_ref().map(|who| {
+            [
+                &who.provider.config.issuer,
+                &who.provider.config.client_id,
+                &who.subject,
+            ]
+            .map(String::as_str)
+        });
+        Ok(response::issued(
+            &request,
+            &key,
+            &identity(&holder),
+            web,
+            log.request_id(),
+        ))
+    }
+}
+
+fn identity(caller: &Caller) -> CallerIdentity {
+    let arn = match &caller.temporary {
+        Some(key) if !caller.roles.is_empty() => {
+            format!(
+                "arn:aws:sts::{ACCOUNT}:assumed-role/{}/{}",
+                caller.roles.join(","),
+                key.token.name
+            )
+        }
+        _ => format!("arn:aws:iam::{ACCOUNT}:user/{}", caller.principal),
+    };
+    CallerIdentity {
+        user_id: caller.principal.clone(),
+        arn,
+    }
+}

@@ -1,0 +1,96 @@
+//! The OpenID Connect providers that the cluster trusts. All are in one setting, because strangers
+//! make us look them up and must not choose which rows are read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::request::ReadFault;
+use holdfast_node::client::ClusterClient;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::ToSchema;
+
+use super::{new_stamp, parse_setting};
+use crate::problem::{ApiResult, Problem};
+
+const SETTING: &str = "oidc/providers";
+
+/// An OpenID Connect provider
+#[derive(Serialize, Deserialize, ToSchema, Clone, Default, PartialEq, Eq)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ProviderConfig {
+    /// Its URL, exactly as in the claim `iss`. It must be https, except on loopback
+    pub(crate) issuer: String,
+    /// What tokens must have in the claim `aud`
+    pub(crate) client_id: String,
+    /// For the console, if the provider wants one. It is never returned
+    pub(crate) client_secret: Option<String>,
+    /// The claim that lists groups. Dots lead into objects. Default: `groups`
+    pub(crate) groups_claim: Option<String>,
+    /// Whether the console offers this provider
+    #[serde(default)]
+    pub(crate) console: bool,
+    /// What the console asks for beside `openid`. Default: `profile` and `email`
+    #[serde(default)]
+    pub(crate) scopes: Vec<String>,
+    /// Origins beside the issuer's where the provider may have its keys and its token endpoint
+    #[serde(default)]
+    pub(crate) other_origins: Vec<String>,
+    /// Certificates in PEM that are trusted instead of the system's
+    pub(crate) ca: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StoredProvider {
+    pub(crate) config: ProviderConfig,
+    pub(crate) stamp: String,
+}
+
+type ProvidersByName = BTreeMap<String, StoredProvider>;
+
+pub(crate) async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
+    parse(client.setting(SETTING).await?.as_ref())
+}
+
+/// Creates, replaces or deletes a provider.
+pub(crate) async fn set(client: &ClusterClient, name: &str, config: Option<&ProviderConfig>) -> ApiResult<()> {
+    let stamp = new_stamp();
+    let changed = |stored: Option<&Arc<str>>| with_change(parse(stored)?, name, config, &stamp);
+    let stored = client
+        .change_setting(SETTING, |stored| changed(stored).ok().or_else(|| stored.cloned()))
+        .await?;
+    // A change that was refused is refused again, now with its reason.
+    changed(stored.as_ref()).map(drop)
+}
+
+fn parse(text: Option<&Arc<str>>) -> Result<ProvidersByName, ReadFault> {
+    parse_setting(text.map_or("{}", |text| text))
+}
+
+fn with_change(mut all: ProvidersByName, name: &str, new: Option<&ProviderConfig>, stamp: &str) -> ApiResult<Arc<str>> {
+    let old = all.remove(name);
+    if let Some(config) = new.cloned() {
+        let takes_the_same_tokens =
+            |other: &StoredProvider| other.config.issuer == config.issuer && other.config.client_id == config.client_id;
+        if all.values().any(takes_the_same_tokens) {
+            return Err(Problem::bad_request(
+                "another provider has this issuer and client id",
+                "change that one",
+            ));
+        }
+        // Keys go on only if the provider would issue them again.
+        let old = old.filter(|old| takes_the_same_tokens(old) && old.config.groups_claim == config.groups_claim);
+        let stamp = old.map_or_else(|| stamp.to_owned(), |old| old.stamp);
+        all.insert(name.to_owned(), StoredProvider { config, stamp });
+    }
+    let text = json!(all).to_string();
+    if text.len() > SETTING_BYTES_MAX {
+        return Err(Problem::bad_request(
+            "all providers together may take 30 KiB",
+            "give only the certificate of the provider's authority, not a whole bundle",
+        ));
+    }
+    Ok(text.into())
+}

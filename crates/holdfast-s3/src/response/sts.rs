@@ -1,0 +1,101 @@
+//! Answers of the Security Token Service.
+
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+
+use super::S3Response;
+use crate::error::{ErrorCode, S3Error};
+use crate::headers;
+use crate::sts::{StsAction, StsRequest};
+use crate::xml::XmlWriter;
+
+/// A cluster is one account, and policies ignore its number. Terraform wants twelve digits.
+pub const ACCOUNT: &str = "000000000000";
+
+/// What a client is told about itself.
+pub struct CallerIdentity {
+    pub user_id: String,
+    pub arn: String,
+}
+
+pub struct IssuedKey {
+    pub id: String,
+    pub secret: String,
+    pub token: String,
+    pub until_s: u64,
+}
+
+pub fn caller_identity(who: &CallerIdentity, request_id: &str) -> S3Response {
+    result("GetCallerIdentity", request_id, |xml| {
+        xml.text("Arn", &who.arn);
+        xml.text("UserId", &who.user_id);
+        xml.text("Account", ACCOUNT);
+    })
+}
+
+/// `web` has issuer, audience and subject of a web identity.
+pub fn issued(
+    request: &StsRequest,
+    key: &IssuedKey,
+    who: &CallerIdentity,
+    web: Option<[&str; 3]>,
+    request_id: &str,
+) -> S3Response {
+    result(request.action_name, request_id, |xml| {
+        xml.element("Credentials", |xml| {
+            xml.text("AccessKeyId", &key.id);
+            xml.text("SecretAccessKey", &key.secret);
+            xml.text("SessionToken", &key.token);
+            xml.date("Expiration", key.until_s * 1000);
+        });
+        if request.action != StsAction::GetSessionToken {
+            xml.element("AssumedRoleUser", |xml| {
+                xml.text("Arn", &who.arn);
+                xml.text("AssumedRoleId", &who.user_id);
+            });
+        }
+        if let Some([issuer, audience, subject]) = web {
+            xml.text("Provider", issuer);
+            xml.text("Audience", audience);
+            xml.text("SubjectFromWebIdentityToken", subject);
+        }
+    })
+}
+
+pub fn error(error: &S3Error, request_id: &str) -> S3Response {
+    let code = match error.code {
+        ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => ErrorCode::InvalidClientTokenId,
+        code => code,
+    };
+    let mut response = document("ErrorResponse", |xml| {
+        xml.element("Error", |xml| {
+            xml.text(
+                "Type",
+                if code.status().is_server_error() {
+                    "Receiver"
+                } else {
+                    "Sender"
+                },
+            );
+            xml.text("Code", code.name());
+            xml.text("Message", &error.message);
+        });
+        xml.text("RequestId", request_id);
+    });
+    *response.status_mut() = code.status();
+    response
+}
+
+fn result(action: &str, request_id: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
+    document(&format!("{action}Response"), |xml| {
+        xml.element(&format!("{action}Result"), content);
+        xml.element("ResponseMetadata", |xml| xml.text("RequestId", request_id));
+    })
+}
+
+fn document(root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
+    let namespace = " xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"";
+    let mut response = S3Response::new(XmlWriter::document_in(namespace, root, content));
+    headers::set(response.headers_mut(), CONTENT_TYPE, "text/xml");
+    headers::set(response.headers_mut(), CACHE_CONTROL, "no-store");
+    response
+}

@@ -1,0 +1,160 @@
+//! Requests of AWS's Security Token Service, version 2011-06-15. They arrive as `POST /`, with their
+//! parameters in a form or in the query.
+//!
+//! **Invariant**: a parameter is kept or refused. Only `ExternalId` has no effect, as with a role of
+//! AWS that does not ask for it.
+
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use crate::checksum::hex;
+use crate::error::ErrorCode::{
+    InvalidAction, MalformedPolicyDocument, MissingAuthenticationToken, PackedPolicyTooLarge, ValidationError,
+};
+use crate::error::{S3Error, S3Result};
+use crate::headers;
+use crate::policy::{AccessPolicy, PolicyHolder};
+use crate::signature::{Signature, v4};
+use crate::url::Parameters;
+
+pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
+/// The longest that MinIO's clients ask for.
+pub const DURATION_S_MAX: u64 = 7 * 24 * 3600;
+/// Without white space. The policy travels in the token of every request.
+pub const SESSION_POLICY_BYTES_MAX: usize = 2048;
+const WEB_TOKEN_BYTES_MAX: usize = 20_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StsAction {
+    AssumeRole,
+    AssumeRoleWithWebIdentity,
+    GetCallerIdentity,
+    GetSessionToken,
+}
+
+const ACTIONS: [(StsAction, &str, &str); 4] = [
+    (
+        StsAction::AssumeRole,
+        "AssumeRole",
+        "DurationSeconds Policy RoleArn RoleSessionName ExternalId",
+    ),
+    (
+        StsAction::AssumeRoleWithWebIdentity,
+        "AssumeRoleWithWebIdentity",
+        "DurationSeconds Policy RoleArn RoleSessionName WebIdentityToken",
+    ),
+    (StsAction::GetCallerIdentity, "GetCallerIdentity", ""),
+    (StsAction::GetSessionToken, "GetSessionToken", "DurationSeconds"),
+];
+
+pub struct StsRequest {
+    pub action: StsAction,
+    pub action_name: &'static str,
+    pub duration_s: u64,
+    /// `None`: `RoleArn` is absent, or a placeholder such as MinIO's `arn:xxx:xxx:xxx:xxxx`.
+    pub role: Option<String>,
+    pub session_name: String,
+    pub policy: Option<String>,
+    pub web_token: String,
+}
+
+impl StsRequest {
+    pub fn parse(head: &Parts, body: &[u8]) -> S3Result<Self> {
+        let form = str::from_utf8(body).map_err(|_| ValidationError.because("The form must be UTF-8."))?;
+        let given = Parameters::parse(Some(&[head.uri.query().unwrap_or_default(), form].join("&")))?;
+        let known = ACTIONS.into_iter().find(|row| given.get("Action") == Some(row.1));
+        let (action, action_name, kept) = known.ok_or_else(|| {
+            InvalidAction.because(format!(
+                "Action must be one of {}.",
+                ACTIONS.map(|row| row.1).join(", ")
+            ))
+        })?;
+        for (name, value) in given.iter() {
+            if given.get(name) != Some(value) {
+                return Err(ValidationError.because(format!("Send the parameter {name:.64} only once.")));
+            }
+            // An empty value is how the protocol writes an empty list.
+            if !value.is_empty() && !kept.split(' ').chain(["Action", "Version"]).any(|kept| kept == name) {
+                return Err(S3Error::not_implemented(&format!("{action_name} with {name:.64}")));
+            }
+        }
+        let duration_s = match given.get("DurationSeconds").map(headers::number) {
+            None if action == StsAction::GetSessionToken => 12 * 3600,
+            None => 3600,
+            Some(Some(seconds @ 1..=DURATION_S_MAX)) => seconds,
+            Some(_) => return Err(ValidationError.because("DurationSeconds must be from 1 to 604800: one week.")),
+        };
+        let session_name = given.get("RoleSessionName").unwrap_or("session");
+        if !is_name(session_name) {
+            return Err(ValidationError.because(format!("RoleSessionName must have {NAME_RULE}.")));
+        }
+        // A token from a file ends in a newline.
+        let web_token = given.get("WebIdentityToken").unwrap_or_default();
+        let web_token = web_token.trim_start_matches('\u{FEFF}').trim();
+        if action == StsAction::AssumeRoleWithWebIdentity && !(1..=WEB_TOKEN_BYTES_MAX).contains(&web_token.len()) {
+            return Err(ValidationError.because("WebIdentityToken must be a token of at most 20000 bytes."));
+        }
+        Ok(Self {
+            action,
+            action_name,
+            duration_s,
+            role: given.get("RoleArn").map_or(Ok(None), role_in)?,
+            session_name: session_name.to_owned(),
+            policy: given.get("Policy").map(session_policy).transpose()?,
+            web_token: web_token.to_owned(),
+        })
+    }
+
+    /// The signature always covers the body, or somebody on the way could take the policy out.
+    pub fn signature(head: &Parts, body: &[u8], now_s: u64) -> S3Result<Signature> {
+        if !head.headers.contains_key(AUTHORIZATION) {
+            return Err(MissingAuthenticationToken.because("Sign the request with an access key, for the service sts."));
+        }
+        let query = Parameters::parse(head.uri.query())?;
+        v4::of_service(head, &query, "sts", &hex(&Sha256::digest(body)), now_s)
+    }
+}
+
+pub const NAME_RULE: &str = "1 to 64 letters, digits or characters of _+=,.@-, and not only dots";
+
+/// Whether a role, a session or a provider may have this name. It must be fit for the path of a URL.
+pub fn is_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
+    name.len() <= 64 && name.bytes().all(is_allowed) && name.bytes().any(|byte| byte != b'.')
+}
+
+/// A mistyped ARN of a role must not pass for a placeholder, which has all rights of the caller.
+fn role_in(arn: &str) -> S3Result<Option<String>> {
+    match arn.split_once(":role/").and_then(|(_, path)| path.rsplit('/').next()) {
+        Some(name) if is_name(name) => Ok(Some(name.to_owned())),
+        None if arn.starts_with("arn:") && !arn.starts_with("arn:aws") && !arn.contains('/') => Ok(None),
+        _ => Err(ValidationError
+            .because("RoleArn must be arn:aws:iam:::role/NAME, or arn:xxx:xxx:xxx:xxxx for no particular role.")),
+    }
+}
+
+fn session_policy(text: &str) -> S3Result<String> {
+    let text = AccessPolicy::text_of(text.as_bytes())?;
+    AccessPolicy::parse(text, PolicyHolder::AccessKey)
+        .map_err(|error| MalformedPolicyDocument.because(error.message))?;
+    let packed = serde_json::from_str::<Value>(text).unwrap_or_default().to_string();
+    if packed.len() > SESSION_POLICY_BYTES_MAX {
+        return Err(PackedPolicyTooLarge.because("A session policy may have 2048 bytes. Put a longer one into a role."));
+    }
+    Ok(packed)
+}
+
+/// The `Deny` statements of a valid policy, as a policy. `None` if it has none.
+pub fn denials_in(policy: &str) -> Option<String> {
+    let mut policy: Value = serde_json::from_str(policy).ok()?;
+    let mut statements = match policy.get_mut("Statement")?.take() {
+        Value::Array(statements) => statements,
+        one => vec![one],
+    };
+    statements.retain(|statement| statement["Effect"] == "Deny");
+    statements.first()?;
+    policy["Statement"] = statements.into();
+    Some(policy.to_string())
+}
