@@ -20,6 +20,7 @@ from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_i
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
 from layout import layout  # noqa: E402
 from load import load  # noqa: E402
+from provider import provider  # noqa: E402
 from rights import rights  # noqa: E402
 from web import web  # noqa: E402
 
@@ -650,6 +651,7 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     palette(opened)
     rights(opened)
     web(opened)
+    provider(opened)
 with browser() as opened:
     layout(opened)
 finish()
