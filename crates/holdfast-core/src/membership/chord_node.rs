@@ -175,7 +175,8 @@ impl Membership {
     pub(crate) fn route_reply(&self, config: &NodeConfig, to: Position, dead: &[NodeId]) -> RouteReply {
         let hop = self.chord.table().hop(to, dead);
         let layout = &config.layout;
-        let is_end = matches!(hop, Hop::Owners(_));
+        // After a rolling restart a node may know no successor for some rounds, and the lookup ends there.
+        let is_end = !matches!(&hop, Hop::Closer(closer) if !closer.is_empty());
         let route = is_end.then(|| {
             let partition = partition_of(to, layout.partition_bits());
             KeyRoute {
