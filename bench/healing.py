@@ -248,4 +248,5 @@ def main():
         cluster.end()
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -75,6 +75,9 @@ with check("the founder is drained, and ends by itself"):
 with check("the four restart one after the other"):
     for node in range(1, 5):
         nodes.stop(node)
+        # Each chunk needs a lookup, on a ring that has not recovered from the restart before.
+        for _ in range(25):
+            Writer("lookups", [gateway.s3]).chunked()
         nodes.start(node)
         all_see(range(1, 5), LAST)
     load.assert_served()
