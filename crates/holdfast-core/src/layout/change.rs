@@ -11,10 +11,9 @@ use crate::ids::{NodeId, Partition};
 use crate::layout::rebalance::rebalance;
 use crate::layout::{Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
 use crate::quorum::majority;
-use crate::wire::limit::BODY_ROW_BYTES_MAX;
 
-/// A layout must fit into a message, with room for the rest.
-const LAYOUT_BYTES_MAX: usize = BODY_ROW_BYTES_MAX / 2;
+/// A layout must fit into a message of 8 MiB, with room for the rest.
+const LAYOUT_BYTES_MAX: usize = 4 << 20;
 
 /// What an operator wants.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]

@@ -22,9 +22,8 @@ use crate::place::bucket_of_row;
 use crate::planted::Planted;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::COMPARED_SPACES;
-use crate::replica::garbage_index::CHUNKS_AT_ONCE;
 use crate::replica::layouts::HandoverStage;
-use crate::replica::moved_rows::UNREADABLE;
+use crate::replica::moved_rows::{PAGE_ROWS_MAX, UNREADABLE};
 use crate::replica::ranges::{after_key, chunk_key, last_chunk_before, parse_chunk_key};
 use crate::storage::{ChunkWriteError, ReadError, Space};
 
@@ -178,11 +177,14 @@ impl HandoverOp {
         } else {
             0
         };
-        // Walks that only wait for other members take a fifth of the time at most.
+        // Walks that only wait for other members take half of the time at most, and less when stalled.
         let (waiting_us, idle_walks) = if walk.has_sent || left_before.is_none() {
             (0, 0)
         } else {
-            (4 * (now_us - walk.begun_us), self.idle_walks + 1)
+            (
+                u64::from(self.stalled_walks.clamp(1, STALLED_WALKS_MAX)) * (now_us - walk.begun_us),
+                self.idle_walks + 1,
+            )
         };
         self.idle_walks = idle_walks.min(STALLED_WALKS_MAX);
         self.begin_walk(step, now_us + waiting_us.max(500_000 << self.idle_walks))
@@ -241,17 +243,18 @@ impl HandoverOp {
 
     fn read_chunks(&mut self, step: &LayoutStep<'_>, from: &[u8]) {
         let first = from.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
+        // A page spans partitions, because each one waits for a sync of its homes.
+        let mut room = PAGE_ROWS_MAX;
         for partition in step.layout().partitions().skip(first.into()) {
-            let headers = step
-                .storage
-                .chunks(partition, last_chunk_before(partition, from), CHUNKS_AT_ONCE);
+            let headers = step.storage.chunks(partition, last_chunk_before(partition, from), room);
             // A chunk of the layout before may still be on its way to the disk.
             self.walk.left += u64::from(
                 headers.is_err() || !step.layout().is_serving(step.me()) && step.are_chunks_changing(partition),
             );
             for header in headers.into_iter().flatten() {
                 let key = chunk_key(partition, header.id);
-                self.walk.from = Some(after_key(&key));
+                room -= 1;
+                self.walk.from = (room == 0).then(|| after_key(&key));
                 self.offer(
                     step,
                     partition,

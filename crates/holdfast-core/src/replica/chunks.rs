@@ -27,8 +27,8 @@ pub(crate) struct ChunkWork {
     waiting: BTreeMap<ChunkToken, ChunkWaiter>,
     /// The chunk that is read under each token.
     reads: BTreeMap<ChunkToken, (Partition, ChunkId)>,
-    /// The partitions whose chunks change under each token.
-    changes: BTreeMap<ChunkToken, Vec<Partition>>,
+    /// The chunks that change under each token.
+    changes: BTreeMap<ChunkToken, Vec<(Partition, ChunkId)>>,
 }
 
 impl ChunkWork {
@@ -44,16 +44,17 @@ impl ReplicaStep<'_> {
     /// Writes a chunk to this disk.
     pub(crate) fn write_own_chunk(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
         let token = self.replica.chunks.token(waiter);
-        self.replica.chunks.changes.insert(token, Vec::from([header.partition]));
+        self.replica
+            .chunks
+            .changes
+            .insert(token, Vec::from([(header.partition, header.id)]));
         self.storage.write_chunk(token, header, body);
     }
 
     /// Removes chunks from this disk.
     pub(crate) fn remove_own_chunks(&mut self, waiter: ChunkWaiter, chunks: Vec<(Partition, ChunkId)>) {
         let token = self.replica.chunks.token(waiter);
-        let mut partitions: Vec<Partition> = chunks.iter().map(|(partition, _)| *partition).collect();
-        partitions.dedup();
-        self.replica.chunks.changes.insert(token, partitions);
+        self.replica.chunks.changes.insert(token, chunks.clone());
         self.storage.remove_chunks(token, chunks);
     }
 
@@ -83,15 +84,18 @@ impl ReplicaStep<'_> {
 
     /// The disk has changed chunks under a token, or tried to.
     pub(crate) fn chunks_changed(&mut self, token: ChunkToken) {
-        for partition in self.replica.chunks.changes.remove(&token).into_iter().flatten() {
+        for (partition, _) in self.replica.chunks.changes.remove(&token).into_iter().flatten() {
             self.replica.fingerprints.forget_chunks(partition);
         }
     }
 
     /// Whether a chunk of a partition is being written or removed.
     pub(crate) fn are_chunks_changing(&self, partition: Partition) -> bool {
-        let mut changes = self.replica.chunks.changes.values();
-        changes.any(|partitions| partitions.contains(&partition))
+        self.changing_chunks().any(|(of, _)| of == partition)
+    }
+
+    pub(super) fn changing_chunks(&self) -> impl Iterator<Item = (Partition, ChunkId)> + '_ {
+        self.replica.chunks.changes.values().flatten().copied()
     }
 
     /// The header of a chunk on this disk.

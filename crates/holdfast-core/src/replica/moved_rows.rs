@@ -1,5 +1,6 @@
 //! Lists, reads, merges and drops the rows that move when the homes of a partition change (rule L5).
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::fingerprint::Digest;
@@ -78,15 +79,13 @@ impl ReplicaStep<'_> {
     }
 
     pub(super) fn lacking(&self, what: ComparisonSubject, offered: &[(Vec<u8>, Digest)]) -> Result<Vec<bool>, Refusal> {
+        let changing: BTreeSet<_> = self.changing_chunks().collect();
         let lacks = |(key, digest): &(Vec<u8>, Digest)| match what {
             ComparisonSubject::Rows(space) => Ok(!self.holds_row(space, key, *digest)),
             ComparisonSubject::Chunks => {
                 let (partition, id) = parse_chunk_key(key).ok_or(Refusal::Malformed)?;
                 // The chunk may not be synced yet, or be on its way out.
-                if self.are_chunks_changing(partition) {
-                    return Err(Refusal::Overloaded);
-                }
-                Ok(!matches!(self.chunk_header(partition, id), Ok(Some(_))))
+                Ok(changing.contains(&(partition, id)) || !matches!(self.chunk_header(partition, id), Ok(Some(_))))
             }
         };
         offered.iter().map(lacks).collect()
