@@ -14,6 +14,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 
 import harness  # First, because it clears the environment that the libraries read.
 
+import aws_provider
 import backups
 import concurrent_writers
 import datasets
@@ -46,6 +47,7 @@ JOBS: dict[str, Callable[[Settings], None]] = {
     "Lance": concurrent_writers.lance,
     "obstore": concurrent_writers.obstore,
     "OpenTofu": concurrent_writers.opentofu,
+    "Terraform AWS provider": aws_provider.job,
     "Elasticsearch": elasticsearch_rules.job,
 }
 NODE_PORTS = [int(url.rsplit(":", 1)[1]) for url in harness.S3_ENDPOINTS]

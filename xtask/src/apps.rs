@@ -22,6 +22,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
 ];
 /// Debian has no OpenTofu, so it comes from conda-forge.
 const OPENTOFU: &str = "opentofu=1.11.5";
+const AWS_PROVIDER: &str = "terraform-provider-aws=6.9.0";
 const NODES: u16 = 3;
 const SCRIPT_S_MAX: u32 = 900;
 
@@ -35,7 +36,12 @@ pub fn run(arguments: &[String]) -> Outcome {
         .chain(["python3-venv"]);
     let missing: Vec<&str> = needed.filter(|name| !is_installed(name)).collect();
     setup::install_packages(&missing)?;
-    let opentofu = is_chosen("OpenTofu").then(opentofu).transpose()?;
+    let provider = is_chosen("Terraform AWS provider")
+        .then(|| from_conda_forge(AWS_PROVIDER, "plugins"))
+        .transpose()?;
+    let opentofu = (is_chosen("OpenTofu") || provider.is_some())
+        .then(opentofu)
+        .transpose()?;
     let environment = process::target_dir().join("apps/venv");
     setup::python_environment(&environment, "tests/apps/requirements.txt")?;
     let binary = match option_value(arguments, "--binary") {
@@ -55,6 +61,7 @@ pub fn run(arguments: &[String]) -> Outcome {
         .arg(root.join("tests/apps/test_apps.py"))
         .args(&only)
         .envs(opentofu.map(|program| ("OPENTOFU_BIN", program)))
+        .envs(provider.map(|plugins| ("OPENTOFU_PLUGINS", plugins)))
         .envs(&cluster.environment)
         .env("HOLDFAST_BIN", &binary)
         .env("HOLDFAST_DATA", cluster.data())
@@ -70,8 +77,13 @@ fn opentofu() -> Outcome<PathBuf> {
     if process::answers("tofu", &["-help"]) {
         return Ok("tofu".into());
     }
-    let prefix = process::target_dir().join("apps/opentofu");
-    let program = prefix.join("bin/tofu");
+    from_conda_forge(OPENTOFU, "bin/tofu")
+}
+
+/// Installs a package below `target/`, and returns a path within it.
+fn from_conda_forge(package: &str, path: &str) -> Outcome<PathBuf> {
+    let prefix = process::target_dir().join("apps").join(package.replace('=', "-"));
+    let program = prefix.join(path);
     if !program.exists() {
         let create = [
             "create",
@@ -79,15 +91,11 @@ fn opentofu() -> Outcome<PathBuf> {
             "--override-channels",
             "-c",
             "conda-forge",
-            OPENTOFU,
+            package,
             "-p",
         ];
-        process::run(command("micromamba").args(create).arg(&prefix)).map_err(|failure| {
-            StepFailure::new(
-                failure.to_string(),
-                "install micromamba, or OpenTofu 1.10 or later as `tofu`",
-            )
-        })?;
+        process::run(command("micromamba").args(create).arg(&prefix))
+            .map_err(|failure| StepFailure::new(failure.to_string(), "install micromamba"))?;
     }
     Ok(program)
 }
