@@ -14,6 +14,7 @@ import requests
 import harness
 import nodes
 from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, md5
+from oidc_provider import Provider
 from orphans import make_orphans
 from probes import Probes, assert_waits_for_three, fresh
 from s3_probes import POLICY
@@ -383,6 +384,49 @@ def _(op: str, name: str) -> None:
     ok(op, {"name": key, ".value": value})
     credentials = {"access_key_id": key, "secret_access_key": value}
     assert requests.post(f"{REST_ENDPOINTS[0]}/console/session", json=credentials, headers={"holdfast-console": "1"}).ok
+
+
+@probe("replace_secret", ".keep_old_s")
+def _(op: str, name: str) -> None:
+    assert "only the gateway token" in call(op, {"name": "share-links", name: 60}).text
+
+
+def role(rights: Json) -> Json:
+    return {"name": "probed", ".allows": {name[1:]: value for name, value in rights.items()}, ".trusts": ["user:alice"], ".duration_s_max": 777}
+
+
+ISSUER = Provider().issuer
+PROVIDER = {"name": "probed", ".issuer": ISSUER, ".client_id": "id", ".client_secret": "hidden", ".console": True, ".groups_claim": "teams",
+            ".scopes": ["teams"], ".other_origins": [ISSUER]}
+ok("set_role", role(SCOPE))
+ok("set_provider", PROVIDER)
+
+
+@probe("set_role", ".rights .buckets .prefix .until .policy")
+def _(op: str, name: str) -> None:
+    given, shown, refused = RIGHTS[name]
+    [stored] = (ok(op, role(given) | {"name": "second"}) if name == ".policy" else ok("list_roles"))["roles"][:1]
+    assert shown in f"{stored['policy']} {stored['until']}" and call(op, role(given | {name: refused})).status_code == 400
+
+
+@probe("set_role", "name .allows .trusts .duration_s_max")
+def _(op: str, name: str) -> None:
+    assert name == ".allows" or ok("list_roles")["roles"][0][name.lstrip(".")] == role(SCOPE)[name]
+    assert call(op, role(SCOPE) | {name: "no good"}).status_code == 400
+
+
+@probe("set_provider", " ".join([*PROVIDER, ".ca"]))
+def _(op: str, name: str) -> None:
+    """Signing in shows the effect of the secret and of the authority: see test_sts.py."""
+    shown = ok("list_providers")["providers"]["probed"].get(name[1:])
+    assert shown == (None if name in ("name", ".client_secret", ".ca") else PROVIDER[name])
+    assert call(op, PROVIDER | {name: "no good" if name == "name" else 7}).status_code == 400
+
+
+@probe("delete_role delete_provider", "name")
+def _(op: str, name: str) -> None:
+    assert [call(op, name=one).status_code for one in ("probed", "none")] == [200, 404]
+    assert '"probed"' not in call(op.replace("delete", "list") + "s").text
 
 
 probe.check_complete()
