@@ -97,6 +97,10 @@ with check("where secrets are refused, loopback, signatures and metrics work"), 
     assert holdfast(f"key list --rest-endpoint http://{REMOTE}:9001").returncode == 0
     assert "SSH tunnel" in holdfast(f"secret replace root-key --rest-endpoint http://{REMOTE}:9001").stderr
     Client(f"http://{REMOTE}:9001", "").send("GET", "/metrics", {"authorization": f"Bearer {TOKEN}"}).expect("200")
+    form = b"Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=test&WebIdentityToken=a.b.c"
+    for host in (LOCAL, REMOTE):
+        sts = Client(f"http://{host}:9000", "").send("POST", "/", {"content-type": "application/x-www-form-urlencoded"}, form)
+        assert (b"InvalidIdentityToken" if host == LOCAL else b"SSH tunnel") in sts.body, (host, sts.body)
 
 with check("a restart with replaced values in the settings does not bring them back"):
     harness.write_file(WORK / "next", b"the-second-root-secret\n")

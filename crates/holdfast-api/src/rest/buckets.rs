@@ -1,5 +1,7 @@
 //! Buckets: create, list, look up and delete.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -24,6 +26,9 @@ use crate::problem::{ApiResult, Problem};
 
 /// Largest JSON document accepted.
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
+/// A request is judged when it begins. Without this limit, a thief could send a document byte by byte,
+/// and create a key or a role weeks after the stolen secret was replaced.
+const DOCUMENT_WITHIN: Duration = Duration::from_secs(60);
 
 /// How concurrent versions are resolved: `newest` keeps the newest, `siblings` keeps all of them
 #[derive(Serialize, Deserialize, ToSchema, Clone, Copy)]
@@ -365,8 +370,9 @@ pub(super) async fn delete(
 
 /// Parses a small JSON document. An empty body and `null` give the default.
 pub(crate) async fn document<T: serde::de::DeserializeOwned + Default>(body: Body) -> ApiResult<T> {
-    let bytes = axum::body::to_bytes(body, DOCUMENT_BYTES_MAX).await;
-    let bytes = bytes.map_err(|error| {
+    let bytes = tokio::time::timeout(DOCUMENT_WITHIN, axum::body::to_bytes(body, DOCUMENT_BYTES_MAX)).await;
+    let late = |_| Problem::bad_request("the body did not arrive within a minute", "send it again");
+    let bytes = bytes.map_err(late)?.map_err(|error| {
         Problem::bad_request(
             format!("the body did not arrive completely, or is larger than 64 KiB: {error}"),
             "send a small JSON document",
@@ -392,7 +398,17 @@ pub(crate) async fn document<T: serde::de::DeserializeOwned + Default>(body: Bod
 mod tests {
     use axum::body::Body;
 
-    use super::{NewSettings, document};
+    use super::{DOCUMENT_WITHIN, NewSettings, document};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_document_cannot_be_held_back() {
+        let late = futures_util::stream::once(async {
+            tokio::time::sleep(2 * DOCUMENT_WITHIN).await;
+            std::io::Result::Ok("{}")
+        });
+        let refused = document::<NewSettings>(Body::from_stream(late)).await.err();
+        assert!(refused.is_some_and(|problem| problem.message.contains("within a minute")));
+    }
 
     #[tokio::test]
     async fn a_document_must_be_an_object_or_empty() {

@@ -1,7 +1,7 @@
 //! The Security Token Service on the S3 port. S3 itself has no `POST /`.
 
 use axum::body::{Body, to_bytes};
-use holdfast_s3::error::ErrorCode::ValidationError;
+use holdfast_s3::error::ErrorCode::{AccessDenied, ValidationError};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::response::S3Response;
 use holdfast_s3::response::sts::{self as response, ACCOUNT, CallerIdentity};
@@ -53,6 +53,10 @@ impl S3App {
             policy: request.policy.as_deref(),
         };
         let (token, web) = if request.action == StsAction::AssumeRoleWithWebIdentity {
+            // Whoever reads the provider's token can use it, as with the admin token.
+            self.authenticator
+                .require_private(&source)
+                .map_err(|refusal| AccessDenied.because(format!("{}: {}", refusal.message, refusal.what_to_do)))?;
             let all = providers::all(&self.backend.client)
                 .await
                 .map_err(OperationError::Read)?;
