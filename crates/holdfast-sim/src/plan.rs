@@ -262,8 +262,12 @@ impl SeedPlan {
             (self.fault_count, self.round_loss, self.clock_offset_ms) = (0, 0, 60);
             self.think_us_max = self.think_us_max.min(1_000_000);
         }
+        // A member with an outdated layout can answer a read below a majority by itself.
+        for bucket in &mut self.buckets {
+            bucket.r = bucket.r.max(bucket.n / 2 + 1);
+        }
         // One machine may lose data only if others have them throughout the run.
-        let has_others = self.members > 2 && self.buckets.iter().all(|bucket| bucket.n > 1);
+        let has_others = self.members > 2 && self.buckets.iter().all(|bucket| bucket.n > 2);
         let loses_data = |kind: &FaultKind| matches!(kind, FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy);
         self.faults.retain(|kind| has_others || !loses_data(kind));
         let (has_bad_disk, has_death) = (

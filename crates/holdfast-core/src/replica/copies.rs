@@ -147,7 +147,10 @@ impl ReplicaStep<'_> {
         self.note_replaced(place, before, &after.record);
         self.tell_siblings(place, before, &after.record);
         self.note_if_stray(place, &mut batch);
-        batch.put(Space::Rows, place.row_key(), encode_row(after.local, &after.record));
+        // A former home may have begun a later life in a hint. Collectors take this one for over then (rule G3).
+        let is_over = after.record.context().last_life_of(self.identity().actor) > Some(after.local.life);
+        let local = if is_over { RowLocal::default() } else { after.local };
+        batch.put(Space::Rows, place.row_key(), encode_row(local, &after.record));
         self.count_change(place, before, &after.record, &mut batch)?;
         let seq = self.write(batch, after.record.tick_max());
         if place.bucket == SYSTEM_BUCKET {

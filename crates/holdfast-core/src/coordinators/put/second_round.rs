@@ -13,7 +13,8 @@ use crate::planted::Planted;
 use crate::replica::sync_queue::SyncWaiter;
 use crate::request::WriteFault;
 
-/// Rounds that may follow each other when stand-ins helped to meet the quorum.
+/// Rounds that may follow each other when stand-ins helped to meet the quorum. One more follows
+/// if homes alone meet it then.
 const ROUNDS_ABOVE_MAX: u8 = 2;
 
 /// A write younger than this has had no second attempt that was answered, since no node forwards it
@@ -25,9 +26,7 @@ impl PutOp {
         let may_follow = matches!(
             self.phase,
             Phase::Writing {
-                is_last_round: false,
-                ..
-            }
+                is_last_round: false, rounds_above } if rounds_above < ROUNDS_ABOVE_MAX || self.round.tally.is_met_by_homes()
         );
         let is_due = self.request.is_blind && may_follow && self.round.beyond.is_some();
         is_due && !step.is_planted(Planted::SecondRoundLeftOut)
@@ -101,7 +100,7 @@ impl PutOp {
         } = &mut self.phase
         {
             *rounds_above += 1;
-            *is_last_round = by_homes || *rounds_above >= ROUNDS_ABOVE_MAX;
+            *is_last_round = by_homes;
         }
         self.round.beyond = None;
         self.count_anew(step);
