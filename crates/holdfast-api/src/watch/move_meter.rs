@@ -32,7 +32,7 @@ impl MoveMeter {
                 ..Self::default()
             };
         }
-        let left = if layout.is_joint() {
+        let left = if layout.is_joint() && stats.bytes_left == 0 {
             let reached = stats.filling_from.map_or(0, |(_, partition)| usize::from(partition));
             (stats.sources_left * layout.partition_count()).saturating_sub(reached) as u64
         } else {

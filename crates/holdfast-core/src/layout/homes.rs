@@ -70,6 +70,16 @@ impl Layout {
         self.old_homes(Partition(0), N_ALL)
     }
 
+    /// The single node from which the cluster is growing. It has the only copy of each chunk, so it
+    /// sends them before the layout is settled. Afterwards it could be removed like any member (rule L5).
+    #[must_use]
+    pub fn sole_old_home(&self) -> Option<NodeId> {
+        match self.old_list(Partition(0), N_ALL) {
+            [only] if self.is_joint() => Some(*only),
+            _ => None,
+        }
+    }
+
     /// A count of the answers of the homes. `needed` says how many a set of a given size must give.
     pub fn tally(&self, partition: Partition, n: u8, needed: impl Fn(usize) -> usize) -> Tally {
         let new = self.new_homes(partition, n);

@@ -120,7 +120,8 @@ impl HandoverOp {
     }
 
     fn is_due(step: &LayoutStep<'_>, stage: HandoverStage) -> bool {
-        stage == HandoverStage::Hints || stage != HandoverStage::Done && !step.layout().is_joint()
+        let may_move = !step.layout().is_joint() || step.layout().sole_old_home() == Some(step.me());
+        stage == HandoverStage::Hints || stage != HandoverStage::Done && may_move
     }
 
     const fn what(&self) -> ComparisonSubject {
@@ -304,6 +305,7 @@ impl HandoverOp {
             if is_row
                 || first_holder.is_none_or(|(home, _)| *home == step.me())
                 || self.stalled_walks >= STALLED_WALKS_MAX
+                || step.layout().is_joint()
             {
                 for (home, _) in offer.homes.iter().filter(|(_, holds)| *holds == Some(false)) {
                     self.walk.unsent_bytes += offer.bytes;
@@ -339,10 +341,12 @@ impl HandoverOp {
     fn drop_confirmed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let mut chunks = Vec::new();
         for offer in core::mem::take(&mut self.offers) {
-            let is_own = offer.is_for(step.me());
+            let is_joint = step.layout().is_joint();
+            let is_own = is_joint || offer.is_for(step.me());
             // A home that is down gets the chunks of other homes by comparisons when it returns.
-            let is_awaited =
-                |(home, holds): &(NodeId, Option<bool>)| *holds != Some(true) && (!is_own || step.is_up(*home));
+            let is_awaited = |(home, holds): &(NodeId, Option<bool>)| {
+                *holds != Some(true) && (!is_own || is_joint || step.is_up(*home))
+            };
             if offer.homes.iter().any(is_awaited) && (is_own || !step.is_planted(Planted::DroppedUnconfirmed)) {
                 self.walk.left += 1;
             } else if let ComparisonSubject::Rows(space) = self.what() {
@@ -469,6 +473,12 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
+        // A single node has no other copy to repair this chunk from, and must be able to grow all the same.
+        if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at)), true) =
+            (&result, self.tasks.front(), step.layout().is_joint())
+        {
+            self.offers[*at].note(*home, true);
+        }
         PushChunk::take_body(&mut self.chunk, result);
         let (Some(chunk), Some(PageTask::Send(home, _))) = (&self.chunk, self.tasks.front()) else {
             return self.next_task(step);

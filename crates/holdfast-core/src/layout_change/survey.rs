@@ -55,7 +55,9 @@ impl SurveyOp {
                 .get(&node)
                 .is_some_and(|report| report.is_filled && report.copies.contains(&n))
         };
-        let is_ready = heard >= majority(layout.voters().count())
+        let has_sent_chunks = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
+        let is_ready = layout.sole_old_home().is_none_or(has_sent_chunks)
+            && heard >= majority(layout.voters().count())
             && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)));
         (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())
     }

@@ -295,9 +295,10 @@ fn holdings(cluster: &SmallCluster) -> BTreeMap<(usize, Vec<u8>), usize> {
     held
 }
 
-#[test]
-fn all_messages_of_a_change_are_at_most_a_tenth_more_than_what_must_move() {
-    const BYTES_PER_S: u64 = 100_000;
+const BYTES_PER_S: u64 = 100_000;
+
+/// One node with 200 objects and 200 chunks, five spares, and a throttle.
+fn loaded_single_node() -> SmallCluster {
     let mut cluster = cluster(1, 5, None);
     for number in 1..=200 {
         write(&mut cluster, 0, object(&format!("k{number}")));
@@ -323,6 +324,33 @@ fn all_messages_of_a_change_are_at_most_a_tenth_more_than_what_must_move() {
             })]),
         )
         .expect("chosen");
+    cluster
+}
+
+/// The layout was settled while most chunks still lay on the first node alone. When that node was
+/// away for an hour, the autopilot removed it, and the chunks with it.
+#[test]
+fn a_single_node_that_is_cut_off_while_it_grows_keeps_its_chunks() {
+    let mut cluster = loaded_single_node();
+    cluster
+        .change(0, edits(&[Add(node_at(1)), Add(node_at(2))]))
+        .expect("chosen");
+    cluster.pass_ms(2 * MINUTE_MS);
+    let chunks = |cluster: &SmallCluster| holdings(cluster).values().filter(|bytes| **bytes == 64 << 10).count();
+    assert!((201..600).contains(&chunks(&cluster)), "the chunks are on their way");
+    cluster.isolate(0);
+    assert_eq!(
+        cluster.change(1, edits(&[Remove(node_at(0))])),
+        Err(LayoutRefusal::NoMajority)
+    );
+    (1..6).for_each(|other| cluster.join(0, other));
+    cluster.pass_ms(7 * MINUTE_MS);
+    assert!(chunks(&cluster) == 600 && !cluster.nodes[0].0.layout().is_joint());
+}
+
+#[test]
+fn all_messages_of_a_change_are_at_most_a_tenth_more_than_what_must_move() {
+    let mut cluster = loaded_single_node();
     let add = |at| Add(node_at(at));
     for change in [
         vec![add(1), add(2)],
