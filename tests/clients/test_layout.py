@@ -68,7 +68,7 @@ with check("a key that is no operator may neither look nor change"):
 
 with check("a preview cannot be applied after another change"):
     stale = json.loads(cluster("drain node-1 --dry-run --json"))["change"]
-    says("tune --throttle 1MiB --autopilot 2h --yes", 0, "1.0 MiB/s", "dead for 2 h")
+    says("tune --throttle 2MiB --autopilot 2h --yes", 0, "2.0 MiB/s", "dead for 2 h")
     answer = requests.post(f"{REST_ENDPOINTS[0]}/v1/layout/apply", json=stale, headers={"Authorization": f"Bearer {ADMIN_TOKEN}"})
     assert answer.json()["error"] == "layout_outdated"
 

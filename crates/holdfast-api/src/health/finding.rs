@@ -162,8 +162,8 @@ impl FindingKind {
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
             Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
-                "start the members that are down, and free space on full disks; else use `holdfast cluster cancel`, \
-                 or `holdfast cluster remove` for a dead member"
+                "start the members that are down, and free space on full disks; else use `holdfast cluster remove` \
+                 for a dead member, or `holdfast cluster cancel` in step 1"
             }
             Self::Changing => "keep all nodes up; `holdfast cluster layout --wait` shows the progress",
             Self::Refilling => "keep the other nodes up until the data is copied back",

@@ -16,6 +16,8 @@ use crate::problem::{ApiResult, Problem};
 const CAPACITY_BYTES_MAX: u64 = 1 << 53;
 /// As for `holdfast server --zone`.
 const ZONE_BYTES_MAX: usize = 64;
+const MOVE_BYTES_PER_S_MAX: u64 = 1 << 40;
+const REPLACE_AFTER_S_MAX: u32 = 365 * 86_400;
 
 /// A change of the layout. Members are given by name or id. All parts are made at once
 #[derive(Default, Deserialize, Serialize, ToSchema)]
@@ -89,6 +91,12 @@ impl ChangeRequest {
             return Err(Problem::bad_request(
                 "only the removal of a dead member can give up or be forced",
                 "leave that option out",
+            ));
+        }
+        if self.move_bytes_per_s > Some(MOVE_BYTES_PER_S_MAX) || self.replace_after_s > Some(REPLACE_AFTER_S_MAX) {
+            return Err(Problem::bad_request(
+                "the throttle is at most 1 TiB/s, and the autopilot waits at most 365 days",
+                "give less, or turn it off",
             ));
         }
         let edits = self.edits(layout, up)?;

@@ -98,7 +98,7 @@ export async function show(main, { signal }) {
 
 /** Each bar shows what a member keeps, and in another colour what it gains or gives away. */
 function members(caption, all, columns, cells) {
-  const most = Math.max(...all.flatMap((one) => [one.share, one.share_before]));
+  const most = Math.min(1, 2 * Math.max(...all.flatMap((one) => [one.share, one.share_before])));
   const bar = (part, colour) => s("rect", { width: `${100 * part / most}%`, height: 12, rx: 2, fill: `var(--${colour})` });
   return table(caption, [["Member"], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Holds a copy of"], ...columns], all.map((one) => {
     const both = [one.share_before, one.share];

@@ -248,6 +248,12 @@ async fn change(request: &Value, how: &ChangeArgs, json: bool) -> Result<(), Fai
         .collect();
     if edited.is_empty() {
         out.line("Done.", || applied)?;
+    } else if request["cancel"] == true {
+        // Surplus copies go only when all homes are up, and a dead home is the usual reason to cancel.
+        out.line(
+            "Cancelled. What was already copied is dropped once all members are up.",
+            || applied,
+        )?;
     } else if how.no_wait {
         out.line(
             "The change has begun. Follow it with `holdfast cluster layout --wait`.",
@@ -259,7 +265,13 @@ async fn change(request: &Value, how: &ChangeArgs, json: bool) -> Result<(), Fai
             let failure = Failure::new("the change was cancelled or overruled", "see `holdfast cluster layout`");
             return Err(failure.changes(Changes::Partial("a later change holds".to_owned())));
         }
-        out.line("Done. All data have moved.", || status)?;
+        let is_absent = |member: &Value| member["role"] == "serving" && member["up"] != true;
+        let sentence = if list(&status, "members").iter().any(is_absent) {
+            "Done on the members that are up. The others catch up when they return."
+        } else {
+            "Done. All data have moved."
+        };
+        out.line(sentence, || status)?;
     }
     out.finish()
 }
