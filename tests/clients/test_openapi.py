@@ -47,7 +47,7 @@ expected-statuses = [{usual}, "400", "412"]
 
 # Nor that a string holds a policy, which fields exclude each other, and that an end lies in the future.
 [[operations]]
-include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy", "preview_layout"]
+include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_policy", "preview_layout", "set_role", "delete_role", "delete_provider"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
@@ -67,6 +67,8 @@ expected-statuses = [{usual}, "412", "416"]
 # Events never end, so no answer can be held to a schema; the checks below read some. `object_level_authorization` is about
 # callers who own different objects, of which REST has none.
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
+# A node would connect to whatever issuer is made up.
+EXCLUDED += ["--exclude-operation-id", "set_provider"]
 # A request that replaced the admin token would end the run.
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.
