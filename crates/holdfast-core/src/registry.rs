@@ -3,7 +3,7 @@
 //!
 //! `registry_change.rs` changes them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -169,23 +169,23 @@ impl Registry {
     }
 
     /// Ids of deleted buckets whose names were used again. What is left of them belongs to no
-    /// bucket.
+    /// bucket. Each comes with the present row of its name, which has the same number of shards.
     #[must_use]
-    pub fn past_buckets(&self) -> BTreeSet<BucketId> {
+    pub fn past_buckets(&self) -> BTreeMap<BucketId, Arc<Bucket>> {
         let of_name = |bucket: &Arc<Bucket>| {
-            let (name, deletions) = (bucket.name.clone(), bucket.deletions);
+            let (bucket, deletions) = (bucket.clone(), bucket.deletions);
             let past = deletions.saturating_sub(PAST_OF_NAME_MAX)..deletions;
-            past.map(move |deletions| bucket_id(&name, deletions))
+            past.map(move |deletions| (bucket_id(&bucket.name, deletions), bucket.clone()))
         };
-        let mut past: BTreeSet<BucketId> = self.buckets.values().flat_map(of_name).collect();
-        past.retain(|id| !self.names.contains_key(id));
+        let mut past: BTreeMap<_, _> = self.buckets.values().flat_map(of_name).collect();
+        past.retain(|id, _| !self.names.contains_key(id));
         past
     }
 
     /// Whether this is the id of such a bucket.
     #[must_use]
     pub fn is_past(&self, id: BucketId) -> bool {
-        !self.names.contains_key(&id) && self.past_buckets().contains(&id)
+        !self.names.contains_key(&id) && self.past_buckets().contains_key(&id)
     }
 
     /// The N and W of all buckets, and of the registry itself.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::condition::WriteCondition;
 use holdfast_core::ids::BucketId;
-use holdfast_core::registry::{N_DEFAULT, bucket_id, default_shards};
+use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
 use holdfast_s3::names::check_key;
 use holdfast_s3::operation::objects::CopyChanges;
@@ -19,28 +19,19 @@ use super::{Backend, BackendResult, FoundObject, ObjectRef, OperationError, Writ
 use crate::dots::dot_text;
 
 impl Backend {
-    /// The deleted bucket with this id. Its name is empty if that is no longer known. Its reads ask
+    /// The deleted bucket with this id.  Its reads ask
     /// all homes, because the homes that the deletion asked did not have the orphans.
-    pub async fn deleted_bucket(&self, id: BucketId) -> BackendResult<Option<Bucket>> {
+    pub fn deleted_bucket(&self, id: BucketId) -> Option<Bucket> {
         let registry = self.client.registry();
         let mut bucket = match registry.bucket_by_id(id) {
             Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
-            None if registry.is_past(id) => {
-                let had_id = |bucket: &&Arc<Bucket>| {
-                    (0..bucket.deletions).any(|deletions| bucket_id(&bucket.name, deletions) == id)
-                };
-                let name = registry.buckets().find(had_id).map(|bucket| bucket.name.clone());
-                let size = self.client.cluster_size().await?;
-                past_bucket(
-                    id,
-                    name.unwrap_or_default(),
-                    default_shards(size.members, size.partitions),
-                )
+            None if let Some(present) = registry.past_buckets().get(&id) => {
+                past_bucket(id, present.name.clone(), present.settings.shards)
             }
-            _ => return Ok(None),
+            _ => return None,
         };
         (bucket.settings.r, bucket.settings.sloppy) = (bucket.settings.n, false);
-        Ok(Some(bucket))
+        Some(bucket)
     }
 }
 

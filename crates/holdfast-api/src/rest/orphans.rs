@@ -89,7 +89,7 @@ pub(super) async fn count(State(app): App, caller: By) -> ApiResult<SortedJson<O
     let backend = &app.backend;
     let mut buckets = Vec::new();
     for (id, count) in backend.require_node("orphans")?.orphans().ok_or(ReadFault::Damaged)? {
-        let bucket = backend.deleted_bucket(id).await?;
+        let bucket = backend.deleted_bucket(id);
         buckets.push(OrphanCount {
             id: id.to_string(),
             name: bucket.map(|bucket| bucket.name).unwrap_or_default(),
@@ -118,7 +118,7 @@ pub(super) async fn list(
     Path(path): Path<DeletedBucketPath>,
     Query(options): Query<ListOptions>,
 ) -> ApiResult<SortedJson<ObjectPage>> {
-    page_of(&app.backend, &path.open(&app.backend, &caller).await?, options).await
+    page_of(&app.backend, &path.open(&app.backend, &caller)?, options).await
 }
 
 /// Recover an orphan
@@ -141,7 +141,7 @@ pub(super) async fn recover(
     Query(OrphanQuery { key }): Query<OrphanQuery>,
     Query(RecoveryQuery { bucket }): Query<RecoveryQuery>,
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
-    let deleted = path.open(&app.backend, &caller).await?;
+    let deleted = path.open(&app.backend, &caller)?;
     validate_key(&key)?;
     let into = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let recovered = app.backend.object(&deleted, &key).recover_orphan(&into).await;
@@ -175,7 +175,7 @@ pub(super) async fn discard(
     Path(path): Path<DeletedBucketPath>,
     Query(OrphanQuery { key }): Query<OrphanQuery>,
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
-    let deleted = path.open(&app.backend, &caller).await?;
+    let deleted = path.open(&app.backend, &caller)?;
     validate_key(&key)?;
     app.backend.object(&deleted, &key).discard_orphan().await?;
     Ok(SortedJson(OrphanRemoved {
@@ -186,7 +186,7 @@ pub(super) async fn discard(
 }
 
 impl DeletedBucketPath {
-    async fn open(&self, backend: &Backend, caller: &Caller) -> ApiResult<Bucket> {
+    fn open(&self, backend: &Backend, caller: &Caller) -> ApiResult<Bucket> {
         caller.require_operator()?;
         backend.require_node("orphans")?;
         let unknown = || {
@@ -198,6 +198,6 @@ impl DeletedBucketPath {
             )
         };
         let id = u64::from_str_radix(&self.id, 16).map_err(|_| unknown())?;
-        backend.deleted_bucket(BucketId(id)).await?.ok_or_else(unknown)
+        backend.deleted_bucket(BucketId(id)).ok_or_else(unknown)
     }
 }

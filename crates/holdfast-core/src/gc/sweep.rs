@@ -8,10 +8,11 @@
 //! garbage.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::bucket::BucketSettings;
+use crate::bucket::{Bucket, BucketSettings};
 use crate::garbage::{GcReply, GcRequest};
 use crate::gc::collect::requests::homes_to_ask;
 use crate::gc::{GcLayer, GcStep};
@@ -20,7 +21,6 @@ use crate::message::{Message, OpId};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::Place;
 use crate::planted::Planted;
-use crate::registry::{default_shards, system_settings};
 use crate::replica::garbage_index::PartSeen;
 use crate::replica::step::About;
 
@@ -66,7 +66,7 @@ pub(crate) struct SweepOp {
     attempts: u32,
     /// Ids of deleted buckets whose names are in use again. Computed when the first unknown bucket
     /// is met.
-    past_buckets: Option<BTreeSet<BucketId>>,
+    past_buckets: Option<BTreeMap<BucketId, Arc<Bucket>>>,
 }
 
 impl SweepOp {
@@ -139,17 +139,16 @@ impl SweepOp {
         }
     }
 
-    /// The place of the key that owns a chunk. The settings of a past bucket are forgotten, but every
-    /// bucket has the default number of shards, and its orphans name their chunks there (rule B5).
+    /// The place of the key that owns a chunk. The settings of a past bucket are forgotten, but all
+    /// buckets of one name have the same shards, and its orphans name their chunks there (rule B5).
     fn place_of(&mut self, step: &GcStep<'_>, owner: &ObjectKey) -> Option<Place> {
         step.place_of(owner).or_else(|| {
             let registry = &step.registry();
             let past = self.past_buckets.get_or_insert_with(|| registry.past_buckets());
-            past.contains(&owner.bucket).then(|| {
+            past.get(&owner.bucket).map(|present| {
                 let settings = BucketSettings {
                     id: owner.bucket,
-                    shards: default_shards(step.layout().members().len(), step.layout().partition_count()),
-                    ..system_settings(1)
+                    ..present.settings
                 };
                 step.place(&settings, owner)
             })

@@ -125,7 +125,7 @@ impl ClusterClient {
             ..CreateBucket::default()
         };
         self.change_entry(bucket_row_key(name), |entry| {
-            entry.is_none().then(|| new.entry(name, 0, &size))
+            entry.is_none().then(|| new.entry(name, None, &size))
         })
         .await?;
         Ok(())
@@ -136,9 +136,9 @@ impl ClusterClient {
         let size = self.cluster_size().await.map_err(unread)?;
         let change = |entry: Option<&RegistryEntry>| match entry {
             Some(RegistryEntry::Bucket(old)) => {
-                (old.state == BucketState::Deleted).then(|| new.entry(name, old.deletions, &size))
+                (old.state == BucketState::Deleted).then(|| new.entry(name, Some(old), &size))
             }
-            _ => Some(new.entry(name, 0, &size)),
+            _ => Some(new.entry(name, None, &size)),
         };
         let mut changed = self.change_entry(bucket_row_key(name), change).await?;
         if existing(changed.entry.as_ref()).is_some_and(|bucket| bucket.state == BucketState::Deleting) {
@@ -224,7 +224,8 @@ impl ClusterClient {
 }
 
 impl CreateBucket {
-    fn entry(&self, name: &str, deletions: u32, size: &ClusterSize) -> RegistryEntry {
+    fn entry(&self, name: &str, deleted: Option<&Bucket>, size: &ClusterSize) -> RegistryEntry {
+        let deletions = deleted.map_or(0, |old| old.deletions);
         let n = self.n.unwrap_or(N_DEFAULT);
         let majority = n / 2 + 1;
         RegistryEntry::Bucket(Bucket {
@@ -232,7 +233,11 @@ impl CreateBucket {
             settings: BucketSettings {
                 id: bucket_id(name, deletions),
                 version: 1,
-                shards: default_shards(size.members, size.partitions),
+                // Orphans of the deleted bucket are found by this number, whatever the members are by now.
+                shards: deleted.map_or_else(
+                    || default_shards(size.members, size.partitions),
+                    |old| old.settings.shards,
+                ),
                 n,
                 r: self.r.unwrap_or(majority),
                 w: self.w.unwrap_or(majority),
