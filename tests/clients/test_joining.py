@@ -130,12 +130,14 @@ with check("replaced secrets end a token, and a new token brings the new keys"):
     d = Server("d", 3).start(*c.invitation()).serves()
     d.sees("abcd")
 
-with check("the cluster secret admits a node only through a member that has it"):
+with check("the cluster secret admits a node only through a member that is told to"):
     d.kill()
+    b.kill()
+    b.start("--cluster-secret-file", SECRET_FILE)
     e = Server("e", 4).start("--join", b.address, "--cluster-secret-file", SECRET_FILE)
     until(lambda: "has no cluster secret" in e.log.read_text())
     b.kill()
-    b.start("--cluster-secret-file", SECRET_FILE)
+    b.start("--cluster-secret-file", SECRET_FILE, "--admit-by-secret")
     e.serves()
 
 with check("all first members are drained, and a node joins after that"):

@@ -78,7 +78,8 @@ pub async fn challenge(
             .collect(),
         (CredentialKind::Secret, Some(secret)) => vec![JoinKey::of_secret(secret)],
         (CredentialKind::Secret, None) => {
-            let none = "that node has no cluster secret; start it with --cluster-secret-file, or join with a token";
+            let none = "that node has no cluster secret to admit by; start it with --cluster-secret-file and \
+                        --admit-by-secret, or join with a token";
             return Err(ChallengeFailure::Refused(none.into()));
         }
     };

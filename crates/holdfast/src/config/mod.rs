@@ -130,7 +130,11 @@ pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
         Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
         resolved => resolved?,
     };
-    config.join_secret_file.clone_from(&settings.cluster_secret_file);
+    // Release 0.1.0 promised that this secret is worthless after the founding.
+    config.join_secret_file = settings
+        .cluster_secret_file
+        .clone()
+        .filter(|_| settings.admit_by_secret == Some(true));
     match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
         Ok(seeds) => config.seeds = seeds,
         Err(why) => warnings.push(format!("--join is ignored: {why}")),

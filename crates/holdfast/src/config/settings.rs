@@ -61,6 +61,9 @@ pub struct NodeSettings {
         help_heading = "Cluster"
     )]
     pub cluster_secret_file: Option<PathBuf>,
+    /// Let every node that has the cluster secret join through this one, also after the founding
+    #[arg(long, env = "HOLDFAST_ADMIT_BY_SECRET", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Cluster")]
+    pub admit_by_secret: Option<bool>,
     /// Name of this node, for people [default: the host name]
     ///
     /// Settled when the node joins its cluster.
@@ -356,6 +359,7 @@ impl NodeSettings {
             token: self.token.or(other.token),
             token_file: self.token_file.or(other.token_file),
             cluster_secret_file: self.cluster_secret_file.or(other.cluster_secret_file),
+            admit_by_secret: self.admit_by_secret.or(other.admit_by_secret),
             name: self.name.or(other.name),
             zone: self.zone.or(other.zone),
             host: self.host.or(other.host),

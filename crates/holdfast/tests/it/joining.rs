@@ -165,7 +165,7 @@ fn nodes_with_the_same_settings_and_secret_found_a_cluster_in_any_order() {
     // Either seed may have repeated an answer that the kill has lost.
     let table = stdout(&cluster.beside(2, "cluster members").output().expect("starts"));
     assert!(
-        table.contains("HINTS") && table.contains("As seen from node-2, which registered with node- "),
+        table.contains("HINTS") && table.contains("As seen from node-2, which registered with node-"),
         "{table}"
     );
     // Members start without the secret, and without the flag that names it.
