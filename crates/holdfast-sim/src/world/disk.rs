@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use holdfast_core::ids::{ChunkId, NodeId, PartId, Partition};
+use holdfast_core::place::after_prefix;
 use holdfast_core::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
 use holdfast_core::wire::hint::{decode_owed, row_in_hint};
 use holdfast_store::MemoryStore;
@@ -117,7 +118,16 @@ impl Storage for RecordingDisk {
                     _ => Some(value),
                 };
                 let before = self.store.get(*space, key).ok().flatten();
+                // A hint with a damaged body is given up once the homes are equal (rule H3).
+                let is_body_damaged = || {
+                    self.store
+                        .scan(Space::HintBodies, key, &after_prefix(key.clone()), &mut |_, _| {
+                            Visit::Next
+                        })
+                        .is_err()
+                };
                 let settled_homes = match space {
+                    Space::Hints if value.is_none() && is_body_damaged() => Vec::new(),
                     Space::Hints => settled_homes(before.as_deref(), value.as_deref()),
                     _ => Vec::new(),
                 };
