@@ -175,7 +175,7 @@ def weight(opened):
                 settled(page)
             for answer in [] if SOURCES else sizes.values():
                 policy = answer.headers.get("content-security-policy", "")
-                assert "/console/session" in answer.url or "default-src 'none'" in policy, answer.url
+                assert answer.url.endswith(("/console/session", "/console/providers")) or "default-src 'none'" in policy, answer.url
                 assert "immutable" in answer.headers.get("cache-control", "") or "/assets/" not in answer.url
             bytes_in_all = SOURCES and 1 or sum(int(answer.headers["content-length"]) for url, answer in sizes.items() if "/assets/" in url)
             page.goto("/console/")
