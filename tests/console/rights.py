@@ -26,7 +26,7 @@ def limited_key(page: Page, other: Page) -> None:
     page.get_by_label("Buckets, with commas").fill("team")
     page.get_by_label("Prefix").fill("2026/")
     page.get_by_role("button", name="New key").click()
-    key, secret = re.findall(r"=(\S+)", page.locator(".command code").inner_text())
+    key, secret = re.findall(r"=(\S+)", page.locator(".command code", has_text="AWS_ACCESS_KEY_ID").inner_text())
     page.get_by_role("button", name="Rights of reports: limited").click()
     sheet = page.get_by_role("form", name="Rights of reports")
     expect(sheet).to_contain_text("Allows this key to read: on all objects of team that begin with 2026/.")
