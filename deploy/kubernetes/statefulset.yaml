@@ -44,7 +44,7 @@ spec:
           labelSelector:
             matchLabels: { app.kubernetes.io/name: holdfast }
       volumes:
-        # Whoever knows this secret can join as a node. Keep it: Kubernetes starts no pod without
+        # Nodes join by it, later only with --admit-by-secret. Keep it: Kubernetes starts no pod without
         # it.
         - name: secret
           secret:
