@@ -126,7 +126,7 @@ def signing_in(opened):
             page.get_by_label("Secret access key").fill(SECRET_KEY)
             page.keyboard.press("Enter")
             # The address that was asked for is shown once one is in.
-            page.get_by_role("heading", name="Keys").wait_for()
+            page.get_by_role("heading", name="Keys", exact=True).wait_for()
             page.get_by_role("row").filter(has_text="admin-token").get_by_text("never").wait_for()
             cookie = page.context.cookies()[0]
             assert cookie["httpOnly"] and cookie["sameSite"] == "Strict", cookie
