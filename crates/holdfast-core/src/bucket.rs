@@ -62,7 +62,7 @@ pub struct BucketAccess {
     pub ownership: BucketOwnership,
 }
 
-/// To whom a bucket and its objects belong.
+/// The owner of a bucket and of its objects.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct BucketOwnership {
     /// `None`: the bucket belongs to no user.

@@ -38,7 +38,7 @@ export function rightsFields(policy) {
 }
 
 export const rightsInWords = ({ policy, user }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."),
-  h("p", {}, user ? `That holds in the buckets of ${user}, and in what others share.` : "It has no user, so that holds whoever owns a bucket."),
+  h("p", {}, user ? `These rights apply to the buckets of ${user}, and to data that other users share.` : "The key has no user, so these rights apply to the buckets of all owners."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
 
 export const userInput = (value = "") => h("input", { value, placeholder: "No user", "aria-label": "User", autocapitalize: "none" });

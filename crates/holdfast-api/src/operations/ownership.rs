@@ -40,7 +40,7 @@ impl Backend {
         Ok(names.pop())
     }
 
-    /// What is given to a mistyped name would go to whoever gets that name later.
+    /// A later user with a mistyped name would get the rights that were given to that name.
     async fn require_users(&self, names: Vec<&str>) -> BackendResult<()> {
         let Some(name) = self.unknown_user(names).await? else {
             return Ok(());

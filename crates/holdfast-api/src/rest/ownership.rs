@@ -15,7 +15,7 @@ use super::{App, By};
 use crate::operations::{WantedAction, acl_of, ownership_of};
 use crate::problem::{ApiResult, Problem};
 
-/// To whom a bucket and its objects belong. With `BucketOwnerEnforced`, ACLs are off
+/// The owner of a bucket and of its objects. With `BucketOwnerEnforced`, ACLs are off
 #[derive(Serialize, ToSchema)]
 #[schema(as = Ownership)]
 pub(super) struct OwnershipJson {

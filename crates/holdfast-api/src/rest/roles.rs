@@ -34,7 +34,7 @@ impl NameInPath {
     }
 }
 
-/// What a role allows, and to whom
+/// The rights of a role, and the clients that may assume it
 #[derive(Deserialize, Default, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRole {

@@ -53,7 +53,7 @@ impl S3App {
             policy: request.policy.as_deref(),
         };
         let (token, web) = if request.action == StsAction::AssumeRoleWithWebIdentity {
-            // Whoever reads the provider's token can use it, as with the admin token.
+            // A listener could use the provider's token, as with the admin token.
             self.authenticator
                 .require_private(&source)
                 .map_err(|refusal| AccessDenied.because(format!("{}: {}", refusal.message, refusal.what_to_do)))?;

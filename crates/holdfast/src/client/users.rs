@@ -1,4 +1,4 @@
-//! `key user` and `bucket owner`: to whom keys and buckets belong, and whether a bucket has ACLs.
+//! `key user` and `bucket owner`: the owners of keys and buckets, and whether a bucket has ACLs.
 
 use clap::{Args, ValueEnum};
 use holdfast_s3::acl::ObjectOwnership;
