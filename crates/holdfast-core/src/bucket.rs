@@ -27,6 +27,38 @@ pub struct BucketSettings {
     pub strict: bool,
 }
 
+impl BucketSettings {
+    #[must_use]
+    pub const fn copies(&self) -> Copies {
+        Copies::of(self.id, self.n)
+    }
+}
+
+/// The N by which homes are looked up. If a layout names an N for the bucket, that one holds (rule B2).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Copies {
+    /// `None`: any bucket with this N.
+    pub bucket: Option<BucketId>,
+    /// The N that the bucket's row has, or once had.
+    pub n: u8,
+}
+
+impl Copies {
+    #[must_use]
+    pub const fn of(bucket: BucketId, n: u8) -> Self {
+        Self {
+            bucket: Some(bucket),
+            n,
+        }
+    }
+}
+
+impl From<u8> for Copies {
+    fn from(n: u8) -> Self {
+        Self { bucket: None, n }
+    }
+}
+
 /// What a read returns when a key has concurrent versions (rule B1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Conflict {

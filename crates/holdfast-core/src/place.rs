@@ -7,7 +7,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use crate::bucket::BucketSettings;
+use crate::bucket::{BucketSettings, Copies};
 use crate::ids::{BucketId, ChunkId, Dot, ObjectKey, Partition, Position, UploadId};
 
 /// The highest number of bits of Q, the number of partitions (rule L1): at most 65,536.
@@ -32,6 +32,11 @@ pub(crate) const SHARD_PREFIX_BYTES: usize = BUCKET_PREFIX_BYTES + 2;
 pub(crate) const BUCKET_PREFIX_BYTES: usize = 2 + 8;
 
 impl Place {
+    /// The N by which the homes of this place are looked up, if its bucket's row says `n`.
+    pub(crate) const fn copies(&self, n: u8) -> Copies {
+        Copies::of(self.bucket, n)
+    }
+
     /// The place of a key in a bucket with these settings, on a ring of 2^`partition_bits`
     /// partitions.
     #[must_use]

@@ -96,6 +96,10 @@ pub enum Planted {
     LostDiskChoosesLayout,
     /// L3: a request in a joint layout needs only the new homes.
     OneQuorumWhenJoint,
+    /// A request keeps the R and W of its bucket's former N (rule B2).
+    QuorumOfOutdatedN,
+    /// A bucket's N changes without copying its rows (rules B2, L5).
+    NewCopiesNotFilled,
     /// L3: a layout is settled before the new homes are filled.
     SettledBeforeFilled,
     /// L3: what a home has copied in an earlier change counts in this one.
@@ -160,8 +164,10 @@ impl Planted {
     ];
 
     /// The same for runs in which the members change.
-    pub const OF_MEMBERS: [Self; 6] = [
+    pub const OF_MEMBERS: [Self; 8] = [
         Self::OneQuorumWhenJoint,
+        Self::QuorumOfOutdatedN,
+        Self::NewCopiesNotFilled,
         Self::SettledBeforeFilled,
         Self::OlderStampTaken,
         Self::CoordinatorKeepsOldHomes,

@@ -285,6 +285,9 @@ impl Tally {
 
     /// Different nodes that fill the seats of a set, if votes like this one count.
     fn filled_in(&self, set: usize, counts: impl Fn(Vote) -> bool) -> usize {
+        if self.seats.iter().all(|seat| seat.stand_in.is_none()) {
+            return self.seats_of(set).filter(|seat| counts(seat.vote)).count();
+        }
         let by: Vec<NodeId> = self.seats_of(set).filter_map(|seat| seat.filled_by(&counts)).collect();
         if self.counts_twice {
             let stand_ins = self.seats_of(set).filter_map(|seat| seat.stand_in);
@@ -327,7 +330,7 @@ impl Tally {
     /// Whether no answer is expected any more.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.asked().is_empty()
+        self.count(Vote::Asked) == 0 && self.stand_ins(Vote::Asked).next().is_none()
     }
 }
 

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 
 use crate::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState};
 use crate::ids::{BucketId, SYSTEM_BUCKET};
-use crate::layout::{N_ALL, QuorumsInUse};
+use crate::layout::{Layout, N_ALL, QuorumsInUse};
 
 /// All buckets and access keys that this node knows, deleted ones included.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -188,11 +188,12 @@ impl Registry {
         !self.names.contains_key(&id) && self.past_buckets().contains_key(&id)
     }
 
-    /// The N and W of all buckets, and of the registry itself.
+    /// The N and W of all buckets, and of the registry itself. In a joint layout they are the old ones.
     #[must_use]
-    pub fn quorums(&self) -> QuorumsInUse {
+    pub fn quorums(&self, layout: &Layout) -> QuorumsInUse {
         self.buckets()
-            .map(|bucket| (bucket.settings.n, bucket.settings.w))
+            .map(|bucket| layout.settled_settings(bucket.settings))
+            .map(|settings| (settings.n, settings.w))
             .chain([(N_ALL, N_ALL)])
             .collect()
     }

@@ -145,6 +145,7 @@ pub enum Situation {
     Removals,
     Updates,
     Cancels,
+    CopiesChanged,
     /// A change was refused because another one came first.
     ChangesOutrun,
     /// A joint layout got other new homes.
@@ -257,7 +258,7 @@ impl Situation {
     ];
 
     /// What runs with changing members must meet.
-    pub const OF_MEMBERS: [Self; 21] = [
+    pub const OF_MEMBERS: [Self; 22] = [
         Self::Operations,
         Self::Faults,
         Self::DisksFilled,
@@ -269,6 +270,7 @@ impl Situation {
         Self::Removals,
         Self::Updates,
         Self::Cancels,
+        Self::CopiesChanged,
         Self::ChangesOutrun,
         Self::PlansChanged,
         Self::SettledUnderLoad,

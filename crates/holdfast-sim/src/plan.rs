@@ -179,6 +179,8 @@ pub struct ChangePlan {
     pub has_autopilot: bool,
     /// So many of a thousand reads and writes are lost, and more of the news of a layout.
     pub loss: u64,
+    /// Operators change the N of buckets, to this number at least. `None`: they never do.
+    pub copies_min: Option<u8>,
 }
 
 impl SeedPlan {
@@ -293,6 +295,10 @@ impl SeedPlan {
             has_death,
             has_autopilot,
             loss: *rng.pick(&[0, 0, 50, 200]),
+            copies_min: self
+                .seed
+                .is_multiple_of(3)
+                .then_some(if has_bad_disk || has_death { 3 } else { 1 }),
         });
         self
     }

@@ -207,7 +207,7 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
         change: &change,
         next: &next,
         buckets: &bucket_settings(app),
-        quorums: &app.backend.client.registry().quorums(),
+        quorums: &app.backend.client.registry().quorums(&before),
         up: &up,
         members: &health.members,
         is_moving: health.change.phase == ChangePhase::Moving,

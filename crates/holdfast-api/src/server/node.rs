@@ -176,7 +176,7 @@ impl NodeControl for NodeServer {
     }
 
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId> {
-        self.running.chunk_homes(bucket.settings.n, chunk)
+        self.running.chunk_homes(bucket.settings.copies(), chunk)
     }
 
     fn grant_code(&self, grant: &[u8]) -> [u8; 16] {

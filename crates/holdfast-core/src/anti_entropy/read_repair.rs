@@ -164,7 +164,7 @@ impl ReadRepairOp {
     fn other_homes(&self, step: &AntiEntropyStep<'_>) -> usize {
         let is_awaited = |home| step.is_up(home) || step.layout().role(home) != Some(MemberRole::Gone);
         step.layout()
-            .homes(self.place.partition, self.n)
+            .homes(self.place.partition, self.place.copies(self.n))
             .filter(|home| *home != step.me() && is_awaited(*home))
             .count()
     }
@@ -231,7 +231,10 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let me = step.me();
-        let homes: Vec<NodeId> = step.layout().homes(self.place.partition, self.n).collect();
+        let homes: Vec<NodeId> = step
+            .layout()
+            .homes(self.place.partition, self.place.copies(self.n))
+            .collect();
         for home in homes {
             if home == me {
                 let own = step.read_copy(&self.place).and_then(|copy| {

@@ -64,9 +64,9 @@ impl CountOp {
         }
         let mut questions: BTreeMap<NodeId, Vec<Partition>> = BTreeMap::new();
         for partition in core::mem::take(&mut self.partitions) {
-            let mut homes: Vec<NodeId> = step.layout().homes(partition, self.settings.n).collect();
+            let mut homes: Vec<NodeId> = step.layout().homes(partition, self.settings.copies()).collect();
             // A new home may not be filled yet.
-            let old = step.layout().old_list(partition, self.settings.n);
+            let old = step.layout().old_list(partition, self.settings.copies());
             homes.sort_by_key(|home| (!old.contains(home), *home != me));
             let home = homes
                 .into_iter()

@@ -101,7 +101,7 @@ impl GetOp {
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.asked_us = step.now.mono_us;
         self.read_own(step);
-        self.holders = HintHolders::of(step, self.place.partition, self.settings.n);
+        self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
         for node in self.holders.asked() {
             self.ask(step, *node);
         }

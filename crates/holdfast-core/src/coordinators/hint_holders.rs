@@ -8,6 +8,7 @@
 
 use alloc::vec::Vec;
 
+use crate::bucket::Copies;
 use crate::coordinators::CoordinatorStep;
 use crate::ids::{NodeId, Partition};
 
@@ -17,7 +18,7 @@ pub(crate) const HOLDERS_MAX: usize = 8;
 
 /// Other nodes that may hold hints for a partition of which they are no home, best first. They
 /// include nodes that are down.
-pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: u8) -> Vec<NodeId> {
+pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Vec<NodeId> {
     let told: Vec<NodeId> = step.membership.gossip.hint_holders(partition).collect();
     if told.is_empty() {
         return told;
@@ -40,7 +41,7 @@ pub(crate) struct HintHolders {
 
 impl HintHolders {
     /// The holders for a partition. The caller must ask those that [`Self::asked`] returns.
-    pub(crate) fn of(step: &CoordinatorStep<'_>, partition: Partition, n: u8) -> Self {
+    pub(crate) fn of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Self {
         let mut holders = Self::default();
         for node in holders_of(step, partition, n) {
             if step.is_up(node) && holders.asked.len() < HOLDERS_MAX {

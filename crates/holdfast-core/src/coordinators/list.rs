@@ -235,7 +235,7 @@ impl ListOp {
 
     fn is_home(&self, step: &CoordinatorStep<'_>, at: usize, node: NodeId) -> bool {
         let partition = self.partitions[self.round[at].shard];
-        step.layout().is_home(node, partition, self.list.settings.n)
+        step.layout().is_home(node, partition, self.list.settings.copies())
     }
 
     /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few.
@@ -289,14 +289,14 @@ impl ListOp {
 
     /// How many copies of a shard are needed.
     fn needed(&self, step: &CoordinatorStep<'_>) -> usize {
-        let homes = step.layout().homes_count(self.list.settings.n);
-        usize::from(self.list.settings.r).clamp(1, homes)
+        step.tally(Partition(0), &self.list.settings, self.list.settings.r)
+            .needed()
     }
 
     /// Adds the nodes that hold hints for a shard's partition, this node included (rule Q3). They
     /// do not count among the R.
     fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
-        let (partition, n) = (self.partitions[shard], self.list.settings.n);
+        let (partition, n) = (self.partitions[shard], self.list.settings.copies());
         let mut holders = holders_of(step, partition, n);
         holders.truncate(HOLDERS_MAX);
         let me = step.me();
@@ -449,7 +449,7 @@ impl Operation<CoordinatorLayer> for ListOp {
             Ok(_) => return self.avoid_and_retry(step, from, &rounds),
             Err(Refusal::Abstains) => return self.refused(step, from, &rounds, Refusal::Abstains),
             Err(refusal) => {
-                let homes = step.layout().homes_count(self.list.settings.n);
+                let homes = step.layout().homes(Partition(0), self.list.settings.copies()).count();
                 let is_counted = self.is_counted(from, &rounds);
                 if is_counted && (self.avoid.contains(&from) || self.avoid.len() + self.needed(step) >= homes) {
                     return self.fail(step, read_fault(refusal));

@@ -63,7 +63,7 @@ impl CoordinatorStep<'_> {
                 let place = self.place(&settings, &key);
                 let is_list = matches!(upload.step, UploadStep::List { .. });
                 if !is_list && self.defers_to_other_home(origin, &place, settings.n) {
-                    let homes = self.layout().homes(place.partition, settings.n).collect();
+                    let homes = self.layout().homes(place.partition, settings.copies()).collect();
                     self.forward_to_homes(origin, request, homes);
                 } else {
                     self.begin_upload(origin, request);
@@ -172,13 +172,13 @@ impl CoordinatorStep<'_> {
         let place = self.place(settings, key);
         // A drained member is still a home of the registry, but may leave in the middle of the write.
         let is_drained = !self.layout().is_joint() && self.layout().role(self.me()) == Some(MemberRole::Leaving);
-        if !is_drained && self.layout().is_home(self.me(), place.partition, settings.n) {
+        if !is_drained && self.layout().is_home(self.me(), place.partition, settings.copies()) {
             if !self.defers_to_other_home(origin, &place, settings.n) {
                 return Some(request);
             }
             if matches!(origin, Origin::Forwarded { .. }) {
                 let fault = if self.abstains() {
-                    homes_unavailable(self, self.layout().homes(place.partition, settings.n).collect())
+                    homes_unavailable(self, self.layout().homes(place.partition, settings.copies()).collect())
                 } else {
                     WriteFault::ClockRefused
                 };
@@ -186,7 +186,7 @@ impl CoordinatorStep<'_> {
                 return None;
             }
         }
-        let homes: Vec<NodeId> = self.layout().homes(place.partition, settings.n).collect();
+        let homes: Vec<NodeId> = self.layout().homes(place.partition, settings.copies()).collect();
         if may_stand_in(&request) && !homes.iter().any(|home| self.is_up(*home)) {
             return Some(request);
         }
@@ -225,7 +225,7 @@ impl CoordinatorStep<'_> {
                 && self.is_up(home)
                 && self.membership.gossip.is_clock_right(self.clock, home)
         };
-        self.layout().homes(place.partition, n).any(can)
+        self.layout().homes(place.partition, place.copies(n)).any(can)
     }
 
     /// Begins to coordinate a write. If that is not possible yet, the write waits for its tick
@@ -284,7 +284,7 @@ impl CoordinatorStep<'_> {
             let answer = if may_have_begun { unknown } else { unchanged };
             return origin.answer(self, answer(WriteFault::Damaged));
         }
-        let homes: Vec<NodeId> = self.layout().homes(place.partition, put.settings.n).collect();
+        let homes: Vec<NodeId> = self.layout().homes(place.partition, put.settings.copies()).collect();
         let request = ClientRequest {
             request,
             deadline_ms,

@@ -3,11 +3,11 @@
 //! **Invariant**: homes change only through a joint layout, and a joint layout keeps its old homes
 //! until it is settled. So every quorum of one layout meets every quorum of the next.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::ids::{NodeId, Partition};
+use crate::ids::{BucketId, NodeId, Partition};
 use crate::layout::rebalance::rebalance;
 use crate::layout::{Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
 use crate::quorum::majority;
@@ -45,6 +45,12 @@ pub enum LayoutEdit {
     },
     /// The member with this id gets another zone, host or capacity.
     Update(Member),
+    /// A bucket gets another N, between 1 and 254. `from` is the N of its row.
+    Copies {
+        bucket: BucketId,
+        from: u8,
+        to: u8,
+    },
     /// A joint layout returns to its old homes.
     Cancel,
     Tune(LayoutSettings),
@@ -94,10 +100,11 @@ impl Layout {
         let mut old = next.old.take().unwrap_or_else(|| OldHomes {
             members: self.serving().cloned().collect(),
             lists: self.lists.clone(),
+            changing_copies: BTreeMap::new(),
             gives_up: false,
         });
         for edit in &change.edits {
-            next.edit(edit, self.old.as_ref())?;
+            next.edit(edit, self.old.as_ref(), &mut old.changing_copies)?;
         }
         let lost = self.at_risk(&next.with_role(MemberRole::Gone), quorums);
         old.gives_up |= change.gives_up || change.force.is_some();
@@ -116,7 +123,7 @@ impl Layout {
         } else if !self.serving().eq(&serving) || next.lists != self.lists {
             next.lists = rebalance(&next.lists, &serving);
         }
-        next.old = (next.lists != old.lists).then_some(old);
+        next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
         next.forget(&next.with_role(MemberRole::Gone));
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
@@ -148,6 +155,8 @@ impl Layout {
     pub(crate) fn settled(&self) -> Self {
         let mut next = self.successor();
         next.old = None;
+        next.copies
+            .extend(self.changing_copies().map(|(bucket, [_, new])| (bucket, new)));
         next.forget(&self.with_role(MemberRole::Gone));
         next
     }
@@ -180,7 +189,12 @@ impl Layout {
         }
     }
 
-    fn edit(&mut self, edit: &LayoutEdit, old_homes: Option<&OldHomes>) -> Result<(), LayoutRefusal> {
+    fn edit(
+        &mut self,
+        edit: &LayoutEdit,
+        old_homes: Option<&OldHomes>,
+        changing_copies: &mut BTreeMap<BucketId, [u8; 2]>,
+    ) -> Result<(), LayoutRefusal> {
         use MemberRole::{Gone, Leaving, Serving, Spare};
         match edit {
             LayoutEdit::Join(_, address) if address.len() > PLACE_NAME_BYTES_MAX => {
@@ -210,7 +224,12 @@ impl Layout {
                 self.role(member.id).ok_or(LayoutRefusal::NoSuchMember(member.id))?;
                 self.put_member(member)?;
             }
+            LayoutEdit::Copies { bucket, from, to } => {
+                changing_copies.insert(*bucket, [*self.copies.get(bucket).unwrap_or(from), *to]);
+                changing_copies.retain(|_, [old, new]| old != new);
+            }
             LayoutEdit::Cancel => {
+                changing_copies.clear();
                 let old = old_homes
                     .filter(|old| !old.gives_up)
                     .ok_or(LayoutRefusal::NothingToCancel)?;

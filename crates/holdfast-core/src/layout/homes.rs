@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::bucket::Copies;
 use crate::ids::{NodeId, Partition};
 use crate::layout::{Layout, MemberRole};
 use crate::quorum::{Tally, majority};
@@ -18,7 +19,7 @@ fn first_places(lists: &[Vec<NodeId>], partition: Partition, n: u8) -> &[NodeId]
 impl Layout {
     /// How many homes a key has in a bucket with this `n`, once the layout is settled (rule B2).
     #[must_use]
-    pub fn homes_count(&self, n: u8) -> usize {
+    pub fn homes_count(&self, n: impl Into<Copies>) -> usize {
         self.new_homes(Partition(0), n).len()
     }
 
@@ -30,37 +31,42 @@ impl Layout {
 
     /// The homes that a partition has once the layout is settled.
     #[must_use]
-    pub fn new_homes(&self, partition: Partition, n: u8) -> &[NodeId] {
-        first_places(&self.lists, partition, n)
+    pub fn new_homes(&self, partition: Partition, n: impl Into<Copies>) -> &[NodeId] {
+        first_places(&self.lists, partition, self.n_of(n)[1])
     }
 
     /// The homes that hold what earlier layouts acknowledged. In a settled layout: all homes.
-    pub fn old_homes(&self, partition: Partition, n: u8) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn old_homes(&self, partition: Partition, n: impl Into<Copies>) -> impl Iterator<Item = NodeId> {
         let homes = self.old_list(partition, n).iter().copied();
         homes.filter(|home| !(self.gives_up() && self.role(*home) == Some(MemberRole::Gone)))
     }
 
     /// The old homes, with those that were given up.
-    pub(crate) fn old_list(&self, partition: Partition, n: u8) -> &[NodeId] {
-        first_places(self.old.as_ref().map_or(&self.lists, |old| &old.lists), partition, n)
+    pub(crate) fn old_list(&self, partition: Partition, n: impl Into<Copies>) -> &[NodeId] {
+        first_places(
+            self.old.as_ref().map_or(&self.lists, |old| &old.lists),
+            partition,
+            self.n_of(n)[0],
+        )
     }
 
     /// All nodes that store the keys of a partition in a bucket with this `n`, the old homes first.
-    pub fn homes(&self, partition: Partition, n: u8) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn homes(&self, partition: Partition, n: impl Into<Copies>) -> impl Iterator<Item = NodeId> {
+        let n: Copies = n.into();
         let old = self.old_list(partition, n);
         let new = if self.is_joint() {
             self.new_homes(partition, n)
         } else {
             &[]
         };
-        let others = self.roles.keys().filter(move |_| n == N_ALL);
+        let others = self.roles.keys().filter(move |_| n.n == N_ALL);
         let further = new.iter().chain(others).filter(|node| !old.contains(node));
         self.old_homes(partition, n).chain(further.copied())
     }
 
     /// Whether a node is a home of a partition in a bucket with this `n`.
     #[must_use]
-    pub fn is_home(&self, node: NodeId, partition: Partition, n: u8) -> bool {
+    pub fn is_home(&self, node: NodeId, partition: Partition, n: impl Into<Copies>) -> bool {
         self.homes(partition, n).any(|home| home == node)
     }
 
@@ -70,8 +76,7 @@ impl Layout {
         self.old_homes(Partition(0), N_ALL)
     }
 
-    /// The single node from which the cluster is growing. It has the only copy of each chunk, so it
-    /// sends them before the layout is settled. Afterwards it could be removed like any member (rule L5).
+    /// The single node from which the cluster is growing.
     #[must_use]
     pub fn sole_old_home(&self) -> Option<NodeId> {
         match self.old_list(Partition(0), N_ALL) {
@@ -80,10 +85,20 @@ impl Layout {
         }
     }
 
+    /// Whether the old homes send their chunks before the layout is settled. Where keys get more
+    /// homes, the settled layout would otherwise promise copies that do not exist yet (rule L5). The
+    /// removal of a dead member does not wait for that.
+    #[must_use]
+    pub fn sends_chunks_first(&self) -> bool {
+        self.sole_old_home().is_some()
+            || self.changing_copies().any(|(_, [old, new])| new > old) && self.with_role(MemberRole::Gone).is_empty()
+    }
+
     /// A count of the answers of the homes. `needed` says how many a set of a given size must give.
-    pub fn tally(&self, partition: Partition, n: u8, needed: impl Fn(usize) -> usize) -> Tally {
+    pub fn tally(&self, partition: Partition, n: impl Into<Copies>, needed: impl Fn(usize) -> usize) -> Tally {
+        let n: Copies = n.into();
         let new = self.new_homes(partition, n);
-        if !self.is_joint() && n != N_ALL {
+        if !self.is_joint() && n.n != N_ALL {
             return Tally::new(new.iter().copied(), needed(new.len()));
         }
         let old: Vec<NodeId> = self.old_homes(partition, n).collect();
@@ -93,19 +108,19 @@ impl Layout {
 
     /// Whether a node must copy these keys from the old homes before the layout is settled (rule L5).
     /// Where the set shrinks, a write may lie on too few of the homes that stay.
-    pub(crate) fn must_fill(&self, node: NodeId, partition: Partition, n: u8) -> bool {
+    pub(crate) fn must_fill(&self, node: NodeId, partition: Partition, n: Copies) -> bool {
         let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
         new.contains(&node) && (!old.contains(&node) || new.len() < old.len())
     }
 
     /// So many old homes include one of every majority.
-    pub(crate) fn sources_needed(&self, n: u8) -> usize {
+    pub(crate) fn sources_needed(&self, n: impl Into<Copies>) -> usize {
         let count = self.old_list(Partition(0), n).len();
         count - majority(count) + 1
     }
 
     /// Whether the new homes may take over the keys of buckets with this `n` (rule L3).
-    pub(crate) fn may_settle(&self, n: u8, is_filled: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn may_settle(&self, n: impl Into<Copies> + Copy, is_filled: impl Fn(NodeId) -> bool) -> bool {
         self.partitions().all(|partition| {
             let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
             let filled = new.iter().filter(|home| is_filled(**home)).count();

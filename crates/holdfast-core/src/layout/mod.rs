@@ -4,6 +4,7 @@
 //! A layout never changes. The members of one layout choose the next (`change.rs`).
 
 mod change;
+mod copies;
 pub(crate) mod encode;
 mod homes;
 pub(crate) mod optimise;
@@ -14,7 +15,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::ids::{NodeId, Partition};
+use crate::ids::{BucketId, NodeId, Partition};
 pub use crate::layout::change::{LayoutChange, LayoutEdit, LayoutRefusal, QuorumsInUse};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
 pub use crate::layout::homes::N_ALL;
@@ -93,6 +94,8 @@ pub struct Layout {
     settings: LayoutSettings,
     /// For each partition, all serving members, best first.
     lists: Vec<Vec<NodeId>>,
+    /// The N of the buckets whose N was changed, as of the last settled layout.
+    copies: BTreeMap<BucketId, u8>,
     /// `None`: the layout is settled.
     old: Option<OldHomes>,
 }
@@ -102,6 +105,8 @@ pub struct Layout {
 struct OldHomes {
     members: Vec<Member>,
     lists: Vec<Vec<NodeId>>,
+    /// The old and the new N of the buckets whose N is changing.
+    changing_copies: BTreeMap<BucketId, [u8; 2]>,
     /// The homes that are left count as all (rule G4).
     gives_up: bool,
 }
@@ -136,6 +141,7 @@ impl Layout {
             addresses: BTreeMap::new(),
             settings: LayoutSettings::default(),
             lists: Vec::new(),
+            copies: BTreeMap::new(),
             old: None,
         }
     }

@@ -3,10 +3,11 @@
 //! The lists of a changed layout depend on its history, so they are stored. Only the node that
 //! proposes a layout computes them.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::codec::{DecodeError, Decoder, Encoder};
-use crate::ids::NodeId;
+use crate::ids::{BucketId, NodeId};
 use crate::layout::encode::{read_members, write_members};
 use crate::layout::{Layout, LayoutDecodeError, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
 
@@ -30,11 +31,13 @@ impl Layout {
         to.u64(self.settings.move_bytes_per_s);
         to.u64(self.settings.replace_after_ms);
         write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
+        write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
         to.flag(self.is_joint());
         if let Some(old) = &self.old {
             to.flag(old.gives_up);
             write_members(to, &old.members);
             write_lists(to, &old.lists, &old.members);
+            write_copies(to, self.changing_copies());
         }
     }
 
@@ -53,12 +56,17 @@ impl Layout {
         }
         (self.settings.move_bytes_per_s, self.settings.replace_after_ms) = (from.u64()?, from.u64()?);
         self.lists = self.read_lists(from, &self.serving().cloned().collect::<Vec<_>>())?;
+        self.copies = read_copies(from)?
+            .into_iter()
+            .map(|(bucket, [n])| (bucket, n))
+            .collect();
         if from.flag("joint layout")? {
             let (gives_up, members) = (from.flag("giving up")?, read_members(from)?);
             let lists = self.read_lists(from, &members)?;
             self.old = Some(OldHomes {
                 members,
                 lists,
+                changing_copies: read_copies(from)?,
                 gives_up,
             });
         }
@@ -88,4 +96,26 @@ fn write_lists(to: &mut Encoder, lists: &[Vec<NodeId>], members: &[Member]) {
     for node in lists.iter().flatten() {
         to.u8(members.partition_point(|member| member.id < *node) as u8);
     }
+}
+
+/// A flag before each bucket says that one follows.
+fn write_copies<const COUNT: usize>(to: &mut Encoder, copies: impl Iterator<Item = (BucketId, [u8; COUNT])>) {
+    for (bucket, numbers) in copies {
+        to.flag(true);
+        to.u64(bucket.0);
+        to.raw(&numbers);
+    }
+    to.flag(false);
+}
+
+fn read_copies<const COUNT: usize>(from: &mut Decoder<'_>) -> Result<BTreeMap<BucketId, [u8; COUNT]>, DecodeError> {
+    let (mut copies, what) = (BTreeMap::new(), "copies of a bucket");
+    while from.flag(what)? {
+        let bucket = BucketId(from.u64()?);
+        if copies.keys().next_back() >= Some(&bucket) {
+            return Err(DecodeError::NotCanonical { what });
+        }
+        copies.insert(bucket, from.array()?);
+    }
+    Ok(copies)
 }

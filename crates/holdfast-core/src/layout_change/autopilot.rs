@@ -58,7 +58,7 @@ impl LayoutStep<'_> {
         let next = plan(layout, self.membership, self.registry(), &change).ok()?;
         let n = self
             .registry()
-            .quorums()
+            .quorums(layout)
             .into_iter()
             .map(|(n, _)| n)
             .filter(|n| *n != N_ALL)

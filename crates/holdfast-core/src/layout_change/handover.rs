@@ -120,7 +120,9 @@ impl HandoverOp {
     }
 
     fn is_due(step: &LayoutStep<'_>, stage: HandoverStage) -> bool {
-        let may_move = !step.layout().is_joint() || step.layout().sole_old_home() == Some(step.me());
+        let layout = step.layout();
+        let may_move =
+            !layout.is_joint() || layout.sends_chunks_first() && layout.voters().any(|node| node == step.me());
         stage == HandoverStage::Hints || stage != HandoverStage::Done && may_move
     }
 
@@ -215,11 +217,13 @@ impl HandoverOp {
 
     fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
+        // A joint layout drops no rows, because it may be cancelled.
         let is_wanted = |partition, id| {
             is_hint
-                || step
-                    .known_n(id)
-                    .is_none_or(|n| !step.layout().is_home(step.me(), partition, n))
+                || !step.layout().is_joint()
+                    && step
+                        .known_n(id)
+                        .is_none_or(|n| !step.layout().is_home(step.me(), partition, n))
         };
         // Rows that damage hides can neither be handed over nor bring anything back.
         let Ok((page, _)) = step.page_of_rows(space, from, is_wanted) else {
@@ -305,7 +309,8 @@ impl HandoverOp {
             if is_row
                 || first_holder.is_none_or(|(home, _)| *home == step.me())
                 || self.stalled_walks >= STALLED_WALKS_MAX
-                || step.layout().is_joint()
+// The first holder may be a new member, which sends nothing yet.
+|| step.layout().is_joint() && first_holder.is_some_and(|(home, _)| step.layout().voters().all(|old| old != *home))
             {
                 for (home, _) in offer.homes.iter().filter(|(_, holds)| *holds == Some(false)) {
                     self.walk.unsent_bytes += offer.bytes;
@@ -473,7 +478,7 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        // A single node has no other copy to repair this chunk from, and must be able to grow all the same.
+        // There may be no other copy to repair this chunk from, and the change must end all the same.
         if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at)), true) =
             (&result, self.tasks.front(), step.layout().is_joint())
         {

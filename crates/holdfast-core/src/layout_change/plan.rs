@@ -43,5 +43,5 @@ pub(crate) fn plan(
             _ => {}
         }
     }
-    layout.changed(change, &registry.quorums())
+    layout.changed(change, &registry.quorums(layout))
 }

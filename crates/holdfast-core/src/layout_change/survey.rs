@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use crate::bucket::Copies;
 use crate::ids::NodeId;
 use crate::layout::{Layout, MemberRole};
 use crate::layout_change::{ChooseOp, LayoutLayer, LayoutStep};
@@ -55,10 +56,15 @@ impl SurveyOp {
                 .get(&node)
                 .is_some_and(|report| report.is_filled && report.copies.contains(&n))
         };
+        // Every member knows from the layout which buckets change their N.
+        let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
         let has_sent_chunks = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
-        let is_ready = layout.sole_old_home().is_none_or(has_sent_chunks)
+        let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_sent_chunks))
             && heard >= majority(layout.voters().count())
-            && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)));
+            && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)))
+            && layout
+                .changing_copies()
+                .all(|(bucket, [old, _])| layout.may_settle(Copies::of(bucket, old), has_filled));
         (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())
     }
 }

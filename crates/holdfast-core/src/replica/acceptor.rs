@@ -80,7 +80,10 @@ impl ReplicaStep<'_> {
     /// A proposal counts as a repair: it may be chosen already, and readers wait for it. Deletions
     /// and changes of the registry may use the last of the reserve.
     fn refuse_round(&self, round: &RoundId, proposal: Option<&Proposal>) -> Result<(), Refusal> {
-        if !self.layout().is_home(self.me(), round.place.partition, round.n) && !self.is_planted(Planted::StandInVotes)
+        if !self
+            .layout()
+            .is_home(self.me(), round.place.partition, round.place.copies(round.n))
+            && !self.is_planted(Planted::StandInVotes)
         {
             return Err(Refusal::NotHome);
         }

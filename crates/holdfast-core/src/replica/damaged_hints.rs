@@ -126,12 +126,12 @@ impl ReplicaStep<'_> {
             return false;
         }
         // A chunk that was never stored, or that is gone, is owed to no home.
-        let n = owner.map_or(0, |owner| self.n_of(owner.bucket));
+        let n = owner.map_or(0.into(), |owner| self.copies_of(owner.bucket));
         let homes = self.layout().homes(partition, n);
         let mut others: Vec<NodeId> = homes.filter(|home| *home != self.me()).collect();
         others.sort_unstable();
         let mut batch = Batch::default();
-        if others.is_empty() || n == 0 {
+        if others.is_empty() || n.n == 0 {
             batch.remove(Space::ChunkHints, key.to_vec());
         } else {
             batch.put(Space::ChunkHints, key.to_vec(), encode_chunk_hint(&others));

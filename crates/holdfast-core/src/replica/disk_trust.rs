@@ -163,7 +163,7 @@ impl ReplicaStep<'_> {
     pub(crate) fn refuse_if_abstaining(&self, partition: Partition, bucket: BucketId) -> Result<(), Refusal> {
         let may_be_home = || {
             let is_known = bucket == SYSTEM_BUCKET || self.replica.registry.bucket_by_id(bucket).is_some();
-            !is_known || self.layout().is_home(self.me(), partition, self.n_of(bucket))
+            !is_known || self.layout().is_home(self.me(), partition, self.copies_of(bucket))
         };
         if self.abstains() && (!self.replica.disk_trust.is_confirmed() || may_be_home()) {
             Err(Refusal::Abstains)
@@ -368,7 +368,7 @@ impl ReplicaStep<'_> {
             return;
         };
         let layout = self.layout();
-        let (quorums, mut partitions) = (self.registry().quorums(), layout.partitions());
+        let (quorums, mut partitions) = (self.registry().quorums(layout), layout.partitions());
         // W homes acknowledged each write, this one perhaps among them. So many others must be
         // compared with that one of the rest is among them.
         let is_full = |partition: Partition, (n, w): (u8, u8)| {

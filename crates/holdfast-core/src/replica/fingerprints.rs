@@ -355,10 +355,10 @@ impl ReplicaStep<'_> {
 
     /// Whether this node and `peer` are both homes of a bucket's keys in a partition.
     pub(crate) fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
-        let (layout, n) = (self.layout(), self.n_of(bucket));
+        let (layout, n) = (self.layout(), self.copies_of(bucket));
         // New homes are filled by a pass of their own, which moves each row once (rule L5).
         let old = layout.old_list(partition, n);
-        n == N_ALL || old.contains(&self.me()) && old.contains(&peer)
+        n.n == N_ALL || old.contains(&self.me()) && old.contains(&peer)
     }
 
     /// Fingerprints of what this node and a peer should both hold in a range, in pieces, each with

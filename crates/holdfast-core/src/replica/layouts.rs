@@ -9,6 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::bucket::Copies;
 use crate::ids::{NodeId, Partition};
 use crate::layout::{Layout, LayoutStamp, N_ALL};
 use crate::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote};
@@ -227,7 +228,7 @@ impl ReplicaStep<'_> {
 
     fn copies_in_use(&self) -> BTreeSet<u8> {
         self.registry()
-            .quorums()
+            .quorums(self.layout())
             .into_iter()
             .map(|(n, _)| n)
             .chain([N_DEFAULT])
@@ -240,9 +241,14 @@ impl ReplicaStep<'_> {
     /// layout, and must not give this one its quorums back then (rule S2).
     pub(crate) fn sources_to_fill_from(&self) -> BTreeSet<NodeId> {
         let (layout, me, is_lost) = (self.layout(), self.me(), self.disk_trust().is_filling());
-        let mut wanted: Vec<(Partition, u8)> = is_lost.then_some((Partition(0), N_ALL)).into_iter().collect();
+        let mut wanted: Vec<(Partition, Copies)> =
+            is_lost.then_some((Partition(0), N_ALL.into())).into_iter().collect();
         if layout.is_joint() {
-            for n in self.copies_in_use() {
+            let changing = layout
+                .changing_copies()
+                .map(|(bucket, [old, _])| Copies::of(bucket, old));
+            let changing = changing.filter(|_| !self.is_planted(Planted::NewCopiesNotFilled));
+            for n in self.copies_in_use().into_iter().map(Copies::from).chain(changing) {
                 wanted.extend(
                     layout
                         .partitions()

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::bucket::Copies;
 use crate::fingerprint::Digest;
 use crate::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};
 use crate::layout_message::MovedRows;
@@ -26,9 +27,9 @@ pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
 
 impl ReplicaStep<'_> {
     /// The N of a bucket. `None`: this node has not heard of the bucket yet.
-    pub(crate) fn known_n(&self, id: BucketId) -> Option<u8> {
+    pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
         let is_known = id == SYSTEM_BUCKET || self.registry().bucket_by_id(id).is_some() || self.registry().is_past(id);
-        is_known.then(|| self.n_of(id))
+        is_known.then(|| self.copies_of(id))
     }
 
     /// The next rows of the wanted buckets and partitions, and whether damage hides some.
@@ -60,7 +61,7 @@ impl ReplicaStep<'_> {
     }
 
     /// Whether a member copies these keys from this source. If the bucket is unknown, it may have to.
-    pub(crate) fn is_filled_by(&self, member: NodeId, source: NodeId, partition: Partition, n: Option<u8>) -> bool {
+    pub(crate) fn is_filled_by(&self, member: NodeId, source: NodeId, partition: Partition, n: Option<Copies>) -> bool {
         let layout = self.layout();
         n.is_none_or(|n| layout.must_fill(member, partition, n) && layout.old_list(partition, n).contains(&source))
     }

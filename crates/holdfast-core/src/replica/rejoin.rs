@@ -82,10 +82,10 @@ impl RejoinOp {
         // Every majority of a joint layout includes one of the old homes.
         let sources: VecDeque<NodeId> = step
             .layout()
-            .old_homes(place.partition, n)
+            .old_homes(place.partition, place.copies(n))
             .filter(|home| *home != step.me())
             .collect();
-        let sources_missing = step.layout().sources_needed(n).min(sources.len());
+        let sources_missing = step.layout().sources_needed(place.copies(n)).min(sources.len());
         let lives = if step.is_planted(Planted::RejoinWithoutWait) {
             0
         } else {
@@ -343,10 +343,11 @@ impl ReplicaStep<'_> {
             let Some((place, _)) = Place::parse(key) else {
                 return true;
             };
-            if !self
-                .layout()
-                .is_home(member, place.partition, self.n_of_register(&place).unwrap_or(u8::MAX))
-            {
+            if !self.layout().is_home(
+                member,
+                place.partition,
+                place.copies(self.n_of_register(&place).unwrap_or(u8::MAX)),
+            ) {
                 return true;
             }
             if cursor.is_at_receipts {
@@ -374,6 +375,6 @@ impl ReplicaStep<'_> {
             .map(|register| register.n)
             // The registry has more homes by now if members have joined.
             .filter(|n| *n > 0 && place.bucket != SYSTEM_BUCKET);
-        noted.or_else(|| self.known_n(place.bucket))
+        noted.or_else(|| Some(self.known_n(place.bucket)?.n))
     }
 }

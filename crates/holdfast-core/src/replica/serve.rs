@@ -307,7 +307,8 @@ impl ReplicaStep<'_> {
 
     /// Whether a node is a home of a key, as far as this node knows the bucket.
     pub(crate) fn is_home_of(&self, node: NodeId, place: &Place) -> bool {
-        self.layout().is_home(node, place.partition, self.n_of(place.bucket))
+        self.layout()
+            .is_home(node, place.partition, self.copies_of(place.bucket))
     }
 
     /// Refuses a tick far ahead of the time, from whichever node, unless the key already holds such

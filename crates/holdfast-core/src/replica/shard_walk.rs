@@ -160,7 +160,7 @@ enum Held {
 
 impl Held {
     fn here(step: &ReplicaStep<'_>, walk: &ShardWalk, cursor: &ShardCursor) -> Self {
-        let n = step.n_of(walk.bucket);
+        let n = step.copies_of(walk.bucket);
         if step.layout().is_home(step.me(), cursor.partition, n) {
             Self::AsHome
         } else {

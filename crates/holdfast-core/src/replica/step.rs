@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::bucket::BucketSettings;
+use crate::bucket::{BucketSettings, Copies};
 use crate::config::NodeConfig;
 use crate::effect::Effect;
 use crate::event::ClusterEvent;
@@ -156,19 +156,31 @@ impl ReplicaStep<'_> {
     /// A count that needs this many answers of each set of homes. No client can make a strict bucket
     /// do with less than a majority. The registry's majority comes from the layout alone (rule B2).
     pub(crate) fn tally(&self, partition: Partition, settings: &BucketSettings, wanted: u8) -> Tally {
-        let needed = |homes| match settings {
-            BucketSettings { id: SYSTEM_BUCKET, .. } => majority(homes),
-            BucketSettings { strict: true, .. } => majority(homes).max(wanted.into()),
+        let overruled = self
+            .layout()
+            .overruled_quorum(settings, wanted)
+            .filter(|_| !self.is_planted(Planted::QuorumOfOutdatedN));
+        let needed = |homes| match (settings, overruled) {
+            (BucketSettings { id: SYSTEM_BUCKET, .. }, _) => majority(homes),
+            (_, Some(wanted)) => majority(homes).max(wanted),
+            (BucketSettings { strict: true, .. }, _) => majority(homes).max(wanted.into()),
             _ => wanted.into(),
         };
         if self.is_planted(Planted::OneQuorumWhenJoint) {
-            let (layout, new) = (self.layout(), self.layout().new_homes(partition, settings.n));
-            return Tally::joint(layout.homes(partition, settings.n), [(new, needed(new.len())); 2]);
+            let (layout, new) = (self.layout(), self.layout().new_homes(partition, settings.copies()));
+            return Tally::joint(
+                layout.homes(partition, settings.copies()),
+                [(new, needed(new.len())); 2],
+            );
         }
-        self.layout().tally(partition, settings.n, needed)
+        self.layout().tally(partition, settings.copies(), needed)
     }
 
-    /// How many homes the rows of a bucket have.
+    pub(crate) fn copies_of(&self, bucket: BucketId) -> Copies {
+        Copies::of(bucket, self.n_of(bucket))
+    }
+
+    /// The N of a bucket's row. Homes are looked up by [`Self::copies_of`].
     pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
         if bucket == SYSTEM_BUCKET {
             return N_ALL;

@@ -127,7 +127,7 @@ impl ReplicaStep<'_> {
     /// Lives without versions that are over, as far as this node can tell. Each home confirms its
     /// own.
     fn lives_over(&self, place: &Place, record: &Record, homes: u8) -> Vec<(ActorId, Life)> {
-        let homes = self.layout().homes(place.partition, homes);
+        let homes = self.layout().homes(place.partition, place.copies(homes));
         let actors: Vec<ActorId> = homes.filter_map(|home| self.actor_of(home)).collect();
         let may_go_on = |actor, life| actors.contains(&actor) && record.context().last_life_of(actor) == Some(life);
         let mut lives = record.lives_without_versions();
@@ -185,7 +185,9 @@ impl ReplicaStep<'_> {
 
     fn is_no_home(&self, tombstone: &Tombstone) -> bool {
         let (me, partition) = (self.me(), tombstone.place.partition);
-        !self.layout().is_home(me, partition, tombstone.homes)
+        !self
+            .layout()
+            .is_home(me, partition, tombstone.place.copies(tombstone.homes))
     }
 
     /// Removes the tombstones that are unchanged. Nothing that they deleted exists on any member.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::fingerprint::Digest;
-use holdfast_core::ids::NodeId;
+use holdfast_core::ids::{BucketId, NodeId};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse};
 use holdfast_core::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
 use holdfast_core::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
@@ -46,7 +46,15 @@ pub fn settled() -> Arc<Layout> {
 
 /// Forced, with a member in each role. Only one serves, so that no optimiser has a choice.
 pub fn joint() -> Arc<Layout> {
-    let edits = vec![LayoutEdit::Remove(NodeId(1)), LayoutEdit::Drain(NodeId(2))];
+    let edits = vec![
+        LayoutEdit::Remove(NodeId(1)),
+        LayoutEdit::Drain(NodeId(2)),
+        LayoutEdit::Copies {
+            bucket: BucketId(0xb1),
+            from: 3,
+            to: 2,
+        },
+    ];
     let change = LayoutChange {
         edits,
         force: Some(0x0e0f),

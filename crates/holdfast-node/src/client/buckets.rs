@@ -170,25 +170,34 @@ impl ClusterClient {
         bucket: &Bucket,
         change: impl Fn(&mut BucketAccess) + Sync,
     ) -> Result<BucketAccess, WriteError> {
+        let stored = self.change_bucket(bucket, |row| change(&mut row.access)).await?;
+        if stored.settings.version > 1 {
+            tokio::time::sleep(LEASE).await;
+        }
+        Ok(stored.access.clone())
+    }
+
+    pub(crate) async fn change_bucket(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut Bucket) + Sync,
+    ) -> Result<Arc<Bucket>, WriteError> {
         let same =
             |entry: Option<&RegistryEntry>| existing(entry).filter(|stored| stored.settings.id == bucket.settings.id);
         let replace = |entry: Option<&RegistryEntry>| {
             let stored = same(entry)?;
             let mut changed = Bucket::clone(&stored);
-            change(&mut changed.access);
+            change(&mut changed);
+            let is_changed = changed != *stored;
             // A higher version would tell homes that a deletion in progress was called off (rule B5).
             changed.settings.version += u64::from(changed.state == BucketState::Live);
-            (changed.access != stored.access).then_some(RegistryEntry::Bucket(changed))
+            is_changed.then_some(RegistryEntry::Bucket(changed))
         };
         let changed = self.change_entry(bucket_row_key(&bucket.name), replace).await?;
-        let stored = same(changed.entry.as_ref()).ok_or(WriteError {
+        same(changed.entry.as_ref()).ok_or(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::BucketDeleted,
-        })?;
-        if stored.settings.version > 1 {
-            tokio::time::sleep(LEASE).await;
-        }
-        Ok(stored.access.clone())
+        })
     }
 
     /// Deletes a bucket that holds no object and no open upload. Returns the node that coordinated

@@ -25,11 +25,17 @@ pub struct ProofKeys {
     pub tokens: Vec<TokenSecret>,
     /// The secret that all nodes were given, if there is one.
     pub secret: Option<SharedSecret>,
+    /// Whether that secret also admits nodes that were not registered at the founding.
+    pub admits_by_secret: bool,
 }
 
 /// Why a token admits no node.
-pub const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
-                                 from the founder of a cluster that is not founded yet";
+const INVALID_TOKEN: &str = "the join token is not valid, or no longer; get one with `holdfast cluster token`, or \
+                             from the founder of a cluster that is not founded yet";
+
+/// Why the secret admits no node.
+const SECRET_ENDED: &str = "that node has no cluster secret to admit by; start it with --cluster-secret-file and \
+                            --admit-by-secret, or join with a token";
 
 /// Why a node was not registered.
 pub enum ChallengeFailure {
@@ -77,11 +83,7 @@ pub async fn challenge(
             .map(JoinKey::of_token)
             .collect(),
         (CredentialKind::Secret, Some(secret)) => vec![JoinKey::of_secret(secret)],
-        (CredentialKind::Secret, None) => {
-            let none = "that node has no cluster secret to admit by; start it with --cluster-secret-file and \
-                        --admit-by-secret, or join with a token";
-            return Err(ChallengeFailure::Refused(none.into()));
-        }
+        (CredentialKind::Secret, None) => return Err(ChallengeFailure::Refused(SECRET_ENDED.into())),
     };
     let Some(proved) = candidates
         .iter()
@@ -116,7 +118,10 @@ pub async fn challenge(
     Ok(Applicant {
         public_key,
         description,
-        has_founding_token: kind == CredentialKind::Token && keys.founding_token.is_some() && proved == 0,
+        refusal_if_new: match kind {
+            CredentialKind::Token => (keys.founding_token.is_some() && proved == 0).then_some(INVALID_TOKEN),
+            CredentialKind::Secret => (!keys.admits_by_secret).then_some(SECRET_ENDED),
+        },
     })
 }
 

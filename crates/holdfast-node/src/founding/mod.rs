@@ -38,7 +38,7 @@ mod settings_error;
 mod state;
 mod token;
 
-pub(crate) use challenge::{ChallengeFailure, INVALID_TOKEN, ProofKeys};
+pub(crate) use challenge::{ChallengeFailure, ProofKeys};
 pub use credential::CredentialSource;
 pub(crate) use founder::finished_founding;
 pub use founder::{FoundConfig, Founder, found_alone, found_together};

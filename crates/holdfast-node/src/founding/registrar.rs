@@ -54,6 +54,7 @@ impl Admitter for Registrar {
             founding_token: Some(state.token_secret),
             tokens: Vec::new(),
             secret: self.secret.clone(),
+            admits_by_secret: true,
         })
     }
 

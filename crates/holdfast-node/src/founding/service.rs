@@ -27,7 +27,8 @@ const SERVED_MAX: usize = NODES_MAX + 2 * UNPROVED_MAX;
 pub(crate) struct Applicant {
     pub(crate) public_key: Vec<u8>,
     pub(crate) description: NodeDescription,
-    pub(crate) has_founding_token: bool,
+    /// After the founding, its token and its secret only repeat the answer to a member that missed it.
+    pub(crate) refusal_if_new: Option<&'static str>,
 }
 
 /// Makes members of nodes. A node may ask again after any step, and then gets the same id.

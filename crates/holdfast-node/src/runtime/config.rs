@@ -29,8 +29,8 @@ pub struct RuntimeConfig {
     pub body_bytes_max: u64,
     /// What to do about a missing store. `None`: the node refuses to start.
     pub disk_lost: Option<LostDiskPolicy>,
-    /// The file with a secret that admits nodes, as a join token does. It is read at each attempt.
-    pub join_secret_file: Option<PathBuf>,
+    /// The secret that all nodes were given, if there is one.
+    pub join_secret_file: Option<JoinSecretFile>,
     /// Called when the node must stop.
     pub on_stop: Box<dyn Fn(StopReason) + Send + Sync>,
     /// Called each time the node becomes idle: no input for some seconds, and nothing in flight.
@@ -100,4 +100,13 @@ impl Default for RepairIntervals {
             scrub_every_ms: SCRUB_EVERY_MS,
         }
     }
+}
+
+/// The file with the secret that nodes prove when they join. It is read at each attempt.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct JoinSecretFile {
+    /// Where the file is.
+    pub path: PathBuf,
+    /// False: the secret only serves a founding member that has missed the founder's answer.
+    pub admits_new_nodes: bool,
 }

@@ -7,6 +7,7 @@
 //! the network to one home only once, and from there to the others. The protocol does not change
 //! (rule D9): the id might have been drawn anyway.
 
+use holdfast_core::bucket::Copies;
 use holdfast_core::ids::{ChunkId, NodeId, PartId};
 use holdfast_core::layout::Layout;
 use holdfast_core::place::{chunk_position, partition_of};
@@ -23,7 +24,7 @@ pub const GRANT_CODE_BYTES: usize = 16;
 impl RunningNode {
     /// The homes of a chunk in a bucket of `n` replicas, best first.
     #[must_use]
-    pub fn chunk_homes(&self, n: u8, chunk: ChunkId) -> Vec<NodeId> {
+    pub fn chunk_homes(&self, n: Copies, chunk: ChunkId) -> Vec<NodeId> {
         let layout = self.layout();
         let partition = partition_of(chunk_position(chunk), layout.partition_bits());
         layout.homes(partition, n).collect()

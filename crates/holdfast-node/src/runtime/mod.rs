@@ -9,6 +9,7 @@
 //! after the lock is released.
 
 mod address_book;
+mod bucket_copies;
 mod cluster_spec;
 mod config;
 mod datagram;
@@ -32,7 +33,9 @@ mod start_error;
 mod timer;
 
 pub use cluster_spec::{ClusterSpec, MemberAddresses, RootKey};
-pub use config::{BODY_BYTES_MAX, GcSettings, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason};
+pub use config::{
+    BODY_BYTES_MAX, GcSettings, JoinSecretFile, LostDiskPolicy, RepairIntervals, RuntimeConfig, StopReason,
+};
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use key_rotation::RotationError;
 pub use member_search::NoMajority;
@@ -223,6 +226,11 @@ impl RunningNode {
         );
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
+        tokio::spawn(bucket_copies::follow(
+            Arc::downgrade(&inner),
+            layouts.clone(),
+            inner.registry_changes.subscribe(),
+        ));
         tokio::spawn(member_changes::follow(Arc::downgrade(&inner), layouts));
         inner.connect(actor, boot, listener, config.join_secret_file);
         let node = Self { inner, client };
@@ -305,7 +313,7 @@ impl Inner {
         actor: ActorId,
         boot: u64,
         listener: Arc<TcpListener>,
-        join_secret_file: Option<PathBuf>,
+        join_secret_file: Option<JoinSecretFile>,
     ) {
         let config = peer::PeerConfig {
             credentials: self.identity.credentials(),

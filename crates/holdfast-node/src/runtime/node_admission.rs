@@ -7,7 +7,6 @@
 //! **Weak:** until then a token admits any number of nodes, and each gets all keys of the cluster.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,13 +16,12 @@ use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Lay
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
-use super::{ClusterSpec, Inner, MemberAddresses, RunningNode};
+use super::{ClusterSpec, Inner, JoinSecretFile, MemberAddresses, RunningNode};
 use crate::client::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING, TOKEN_KEY};
 use crate::founding::encoding::put_bytes;
 use crate::founding::{
-    Admitter, Applicant, ChallengeFailure, FoundedReply, FoundingState, INVALID_TOKEN, JoinMessage, JoinService,
-    JoinToken, NodeDescription, ProofKeys, Registration, SharedSecret, TokenSecret, finished_founding, node_id,
-    same_address,
+    Admitter, Applicant, ChallengeFailure, FoundedReply, FoundingState, JoinMessage, JoinService, JoinToken,
+    NodeDescription, ProofKeys, Registration, SharedSecret, TokenSecret, finished_founding, node_id, same_address,
 };
 use crate::gateway::unix_s;
 use crate::identity::authority::fingerprint;
@@ -158,11 +156,11 @@ fn free_name(layout: &Layout, wanted: &str) -> String {
 
 struct AdmittingMember {
     node: Weak<Inner>,
-    secret_file: Option<PathBuf>,
+    secret_file: Option<JoinSecretFile>,
     founding: Option<FoundingState>,
 }
 
-pub(super) fn handler(inner: &Arc<Inner>, secret_file: Option<PathBuf>) -> Arc<JoinService> {
+pub(super) fn handler(inner: &Arc<Inner>, secret_file: Option<JoinSecretFile>) -> Arc<JoinService> {
     let founding = finished_founding(&inner.data)
         .inspect_err(|error| warn!("a node that has missed the founding needs `holdfast cluster token`: {error}"));
     JoinService::new(Arc::new(AdmittingMember {
@@ -190,15 +188,17 @@ impl Admitter for AdmittingMember {
             .founding
             .as_ref()
             .filter(|_| node.inner.keys.keyring().is_as_founded());
+        let secret_file = self
+            .secret_file
+            .as_ref()
+            .filter(|file| file.admits_new_nodes || founding.is_some());
         Ok(ProofKeys {
             cluster: node.identity().cluster,
             authority: node.authority_fingerprint(),
             founding_token: founding.map(|founding| founding.token_secret),
             tokens: valid_tokens(&node.join_key().await, unix_s()),
-            secret: self
-                .secret_file
-                .as_deref()
-                .and_then(|path| SharedSecret::read(path).ok()),
+            secret: secret_file.and_then(|file| SharedSecret::read(&file.path).ok()),
+            admits_by_secret: secret_file.is_some_and(|file| file.admits_new_nodes),
         })
     }
 
@@ -214,8 +214,8 @@ impl Admitter for AdmittingMember {
             .find(|known| known.public_key == applicant.public_key)
             .map_or_else(|| node_id(&applicant.public_key), |known| known.id);
         if node.layout().role(id).is_none() {
-            if applicant.has_founding_token {
-                return Err(ChallengeFailure::Refused(INVALID_TOKEN.into()));
+            if let Some(refusal) = applicant.refusal_if_new {
+                return Err(ChallengeFailure::Refused(refusal.into()));
             }
             node.add_spare(id, new.clone()).await?;
         }

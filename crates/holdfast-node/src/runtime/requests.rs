@@ -134,13 +134,13 @@ impl RunningNode {
         let partition = partition_of(position, layout.partition_bits());
         let mut preference_list: Vec<_> = layout.preference_list(partition).collect();
         // In a joint layout the old homes are homes, too. Only serving members stand in.
-        preference_list.retain(|node| layout.is_serving(*node) || layout.is_home(*node, partition, settings.n));
-        preference_list.sort_by_key(|node| !layout.is_home(*node, partition, settings.n));
+        preference_list.retain(|node| layout.is_serving(*node) || layout.is_home(*node, partition, settings.copies()));
+        preference_list.sort_by_key(|node| !layout.is_home(*node, partition, settings.copies()));
         Location {
             position,
             partition,
             preference_list,
-            homes: layout.homes(partition, settings.n).count() as u8,
+            homes: layout.homes(partition, settings.copies()).count() as u8,
         }
     }
 }

@@ -6,7 +6,7 @@ use holdfast_node::founding::{
     RegisteredWith, Registration, Seeds, SettingsError, found_alone, join,
 };
 use holdfast_node::identity::NodeIdentity;
-use holdfast_node::runtime::{ClusterSpec, RootKey, RunningNode, RuntimeConfig};
+use holdfast_node::runtime::{ClusterSpec, JoinSecretFile, RootKey, RunningNode, RuntimeConfig};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -57,7 +57,10 @@ pub async fn serve(
     listener: Arc<TcpListener>,
 ) -> RunningNode {
     let config = RuntimeConfig {
-        join_secret_file,
+        join_secret_file: join_secret_file.map(|path| JoinSecretFile {
+            path,
+            admits_new_nodes: false,
+        }),
         ..crate::registry::config(data.to_owned(), founded.identity.clone())
     };
     RunningNode::start(config, listener).await.expect("starts")

@@ -164,6 +164,15 @@ async fn the_founder_may_restart_during_and_after_the_founding() {
             founded.identity.layout
         );
     }
+    // A member whose answer was lost was once refused for ever, unless the secret admitted everybody.
+    std::fs::rename(
+        joiner_data.join("identity/node.key"),
+        joiner_data.join("identity.joining"),
+    )
+    .expect("key");
+    std::fs::remove_dir_all(joiner_data.join("identity")).expect("removes");
+    let again = joins(&joiner_data, "a", &address.to_string(), by_secret());
+    soon(again).await.expect("task").expect("join");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

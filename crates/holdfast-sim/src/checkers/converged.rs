@@ -154,7 +154,7 @@ fn check_chunks(world: &mut World, monitor: &mut Monitor, of: &KeyTruth, version
             let length = (part.size - u64::from(index) * u64::from(part.chunk_bytes)).min(u64::from(part.chunk_bytes));
             let expected = bodies::bytes_of(part.id.0, index, length as usize);
             let partition = partition_of(chunk_position(id), world.layout.partition_bits());
-            let homes: Vec<NodeId> = world.layout.homes(partition, of.settings.n).collect();
+            let homes: Vec<NodeId> = world.layout.homes(partition, of.settings.copies()).collect();
             for home in homes {
                 let member = number_of(world, home);
                 let found = read_chunk(world, member, partition, id, length as u32);

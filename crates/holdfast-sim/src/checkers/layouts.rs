@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_core::bucket::Copies;
 use holdfast_core::ids::{BucketId, NodeId, SYSTEM_BUCKET};
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Node;
@@ -72,7 +73,7 @@ pub fn check_zones(layout: &Layout) -> Option<String> {
 pub fn check_filled(truth: &Truth, layout: &Layout, nodes: &[NodeId]) -> Option<String> {
     truth.all_keys().find_map(|(key, of)| {
         let homes = layout.new_homes(of.place.partition, copies_of(&of.settings));
-        let r = if of.settings.id == SYSTEM_BUCKET {
+        let r = if of.settings.id == SYSTEM_BUCKET || layout.settled_settings(of.settings) != of.settings {
             homes.len() / 2 + 1
         } else {
             homes.len().min(of.settings.r.into())
@@ -103,8 +104,10 @@ pub fn check_filled(truth: &Truth, layout: &Layout, nodes: &[NodeId]) -> Option<
 }
 
 /// `None` for the registry, which every member holds, and for a bucket that is gone.
-pub(crate) fn n_of(node: &Node, bucket: BucketId) -> Option<u8> {
-    node.registry().bucket_by_id(bucket).map(|bucket| bucket.settings.n)
+pub(crate) fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
+    node.registry()
+        .bucket_by_id(bucket)
+        .map(|bucket| bucket.settings.copies())
 }
 
 /// Finds what a node holds without being its home. A stand-in keeps its chunks until they are garbage.

@@ -100,7 +100,7 @@ impl RacingRun {
                 .world
                 .members
                 .iter()
-                .filter(|of| layout.is_home(of.id, place.partition, settings.n));
+                .filter(|of| layout.is_home(of.id, place.partition, settings.copies()));
             let rows = homes.filter_map(|of| of.disk.get(Space::Rows, &place.row_key()).ok());
             let digests: Vec<_> = rows.map(|row| row.map(|row| row_digest(&row))).collect();
             digests.windows(2).all(|pair| pair[0] == pair[1])

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::bucket::BucketSettings;
+use holdfast_core::bucket::{BucketSettings, Copies};
 use holdfast_core::content::{Content, Manifest};
 use holdfast_core::context::Context;
 use holdfast_core::ids::{ActorId, BucketId, Dot, Life, NodeId, RequestId, SYSTEM_BUCKET, Tick};
@@ -176,11 +176,11 @@ pub struct Truth {
 
 /// The N of a bucket. The registry's grows with the cluster.
 #[must_use]
-pub fn copies_of(settings: &BucketSettings) -> u8 {
+pub fn copies_of(settings: &BucketSettings) -> Copies {
     if settings.id == SYSTEM_BUCKET {
-        N_ALL
+        N_ALL.into()
     } else {
-        settings.n
+        settings.copies()
     }
 }
 
@@ -237,10 +237,11 @@ impl Truth {
     pub fn quorums(&self, key: KeyIx, outcome: &PutOutcome, w: u8) -> [(Vec<NodeId>, usize); 2] {
         let of = self.of(key);
         let (partition, n) = (of.place.partition, copies_of(&of.settings));
-        let sets = match self
+        let layout = self
             .answered_in
-            .get(&(outcome.coordinator, outcome.dot, outcome.preference_list.clone()))
-        {
+            .get(&(outcome.coordinator, outcome.dot, outcome.preference_list.clone()));
+        let is_majority = n.n == N_ALL || layout.is_some_and(|layout| layout.n_of(n) != [n.n; 2]);
+        let sets = match layout {
             Some(layout) => [
                 layout.old_homes(partition, n).collect(),
                 layout.new_homes(partition, n).to_vec(),
@@ -248,7 +249,9 @@ impl Truth {
             None => [of.homes.clone(), Vec::new()],
         };
         sets.map(|homes| {
-            let needed = homes.len().min(if n == N_ALL { homes.len() / 2 + 1 } else { w.into() });
+            let needed = homes
+                .len()
+                .min(if is_majority { homes.len() / 2 + 1 } else { w.into() });
             (homes, needed)
         })
     }

@@ -106,7 +106,13 @@ fn homes_first(of: &KeyTruth, got: &GetOutcome, r: u8, rotting: Option<NodeId>, 
     let homes = if has_moved { &got.preference_list } else { &of.homes };
     let answered = homes.iter().filter(|home| has_answered(home)).count();
     let damaged = rotting.filter(|home| homes.contains(home) && !has_answered(home) && !got.down.contains(home));
-    let due = usize::from(r).min(homes.len() - got.down.len() - usize::from(damaged.is_some()));
+    // The bucket may have fewer copies by now than the client knows.
+    let r = if has_moved && homes.len() < usize::from(of.settings.n) {
+        usize::from(r).min(homes.len() / 2 + 1)
+    } else {
+        r.into()
+    };
+    let due = r.min(homes.len() - got.down.len() - usize::from(damaged.is_some()));
     (answered < due).then(|| {
         format!(
             "a read of {:?} has answers from {answered} homes, but needs {due}",

@@ -41,7 +41,10 @@ impl World {
             return;
         };
         // Most kinds of change do not apply to a given layout.
-        let Some((kind, edits)) = (0..8).find_map(|_| self.draw_edits(plan, &layout)) else {
+        let Some((kind, edits)) = self
+            .draw_copies(plan, member)
+            .or_else(|| (0..8).find_map(|_| self.draw_edits(plan, &layout)))
+        else {
             return;
         };
         let of = &self.members[member];
@@ -59,6 +62,24 @@ impl World {
         let token = ClientToken(self.next_token);
         self.asked_changes.insert(token, AskedChange { kind, preview });
         self.feed(monitor, member, Input::ChangeLayout(token, change));
+    }
+
+    /// Clients go on sending the bucket's first N, as if no row ever told them of the new one.
+    fn draw_copies(&mut self, plan: ChangePlan, member: usize) -> Option<(Situation, Vec<LayoutEdit>)> {
+        let (n_min, rng) = (plan.copies_min?, &mut self.change_rng);
+        let Process::Up(node) = &self.members[member].process else {
+            return None;
+        };
+        let buckets: Vec<_> = node.registry().buckets().map(|bucket| bucket.settings).collect();
+        (!buckets.is_empty() && rng.per_mille(300)).then(|| {
+            let settings = rng.pick(&buckets);
+            let edit = LayoutEdit::Copies {
+                bucket: settings.id,
+                from: settings.n,
+                to: rng.between(n_min.into(), 5) as u8,
+            };
+            (Situation::CopiesChanged, vec![edit])
+        })
     }
 
     fn draw_edits(&mut self, plan: ChangePlan, layout: &Layout) -> Option<(Situation, Vec<LayoutEdit>)> {

@@ -24,6 +24,7 @@ use clap::Args;
 use holdfast_api::serve::TlsFiles;
 use holdfast_core::bucket::AccessKey;
 use holdfast_node::founding::Seeds;
+use holdfast_node::runtime::JoinSecretFile;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
 use holdfast_s3::website::WebsiteHosts;
 
@@ -84,8 +85,8 @@ pub struct ServerConfig {
     pub bootstrap: BootstrapMode,
     /// Where a member looks for members that have moved.
     pub seeds: Option<Seeds>,
-    /// A member admits nodes that know the secret in this file.
-    pub join_secret_file: Option<PathBuf>,
+    /// The secret that nodes prove to this member when they join.
+    pub join_secret_file: Option<JoinSecretFile>,
     /// One command describes a whole store, as `docker run` does: it gives a root key, and neither
     /// a configuration file nor an address for other nodes.
     pub is_standalone: bool,
@@ -130,11 +131,11 @@ pub fn load(args: ServerArgs) -> Result<ServerConfig, Failure> {
         Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
         resolved => resolved?,
     };
-    // Release 0.1.0 promised that this secret is worthless after the founding.
-    config.join_secret_file = settings
-        .cluster_secret_file
-        .clone()
-        .filter(|_| settings.admit_by_secret == Some(true));
+    // Release 0.1.0 promised that this secret admits no new node after the founding.
+    config.join_secret_file = settings.cluster_secret_file.clone().map(|path| JoinSecretFile {
+        path,
+        admits_new_nodes: settings.admit_by_secret == Some(true),
+    });
     match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
         Ok(seeds) => config.seeds = seeds,
         Err(why) => warnings.push(format!("--join is ignored: {why}")),

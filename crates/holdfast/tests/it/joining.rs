@@ -10,7 +10,7 @@ use crate::scratch::{Scratch, holdfast, port_base, stderr, stdout, text};
 const NODES: u16 = 3;
 const SOON: Duration = Duration::from_secs(60);
 
-/// Three nodes on one machine. Only their names, addresses and directories differ.
+/// Three nodes on one machine, and room for a fourth. Only their names, addresses and directories differ.
 struct Cluster {
     scratch: Scratch,
     base: u16,
@@ -21,12 +21,12 @@ struct Cluster {
 impl Cluster {
     fn new(name: &str, shared_settings: impl FnOnce(&Scratch, u16) -> Vec<String>) -> Self {
         let scratch = Scratch::new(name);
-        let base = port_base(NODES);
+        let base = port_base(NODES + 1);
         Self {
             shared_settings: shared_settings(&scratch, base),
             scratch,
             base,
-            running: (0..NODES).map(|_| None).collect(),
+            running: (0..=NODES).map(|_| None).collect(),
         }
     }
 
@@ -109,7 +109,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for node in 0..NODES {
+        for node in 0..=NODES {
             self.kill(node);
         }
     }
@@ -168,6 +168,13 @@ fn nodes_with_the_same_settings_and_secret_found_a_cluster_in_any_order() {
         table.contains("HINTS") && table.contains("As seen from node-2, which registered with node-"),
         "{table}"
     );
+    // The founder still knows the secret, but admits no further node by it.
+    cluster.start(NODES);
+    cluster.await_that("a fourth node is refused", || {
+        cluster.log(0).contains("--admit-by-secret")
+    });
+    cluster.kill(NODES);
+    assert_eq!(cluster.members(0).len(), usize::from(NODES));
     // Members start without the secret, and without the flag that names it.
     std::fs::remove_file(cluster.scratch.path("secret")).expect("removed");
     for node in 0..NODES {

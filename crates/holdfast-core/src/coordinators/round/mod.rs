@@ -111,7 +111,7 @@ impl CoordinatorStep<'_> {
     pub(crate) fn better_proposers(&self, place: &Place, n: u8) -> Vec<NodeId> {
         let before = self
             .layout()
-            .homes(place.partition, n)
+            .homes(place.partition, place.copies(n))
             .take_while(|home| *home != self.me());
         before
             .filter(|home| self.is_up(*home) && !self.is_unresponsive(*home) && !self.lacks_rounds(*home))
@@ -138,7 +138,7 @@ impl CoordinatorStep<'_> {
 
     /// A count that needs a majority of a key's homes. Those that are up are noted as asked.
     fn voters(&self, place: &Place, n: u8) -> Tally {
-        let layout = self.layout();
+        let (layout, n) = (self.layout(), place.copies(n));
         let mut tally = if self.is_planted(Planted::StandInVotes) {
             let up = layout.preference_list(place.partition).filter(|node| self.is_up(*node));
             Tally::new(up.take(layout.homes_count(n)), majority(layout.homes_count(n)))

@@ -81,7 +81,8 @@ impl RoundWrite {
             w: if put.settings.id == SYSTEM_BUCKET {
                 1
             } else {
-                put.w.unwrap_or(put.settings.w).into()
+                let w = put.w.unwrap_or(put.settings.w);
+                step.layout().overruled_quorum(&put.settings, w).unwrap_or(w.into())
             },
             waits_for_all_us: if put.wait_all {
                 step.now.after_ms(u64::from(incoming.deadline_ms) / 2)

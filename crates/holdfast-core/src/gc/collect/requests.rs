@@ -19,7 +19,12 @@ pub(super) const NAMES_AT_ONCE: usize = 64;
 /// asked.
 pub(crate) fn homes_to_ask(step: &GcStep<'_>, place: &Place) -> Vec<NodeId> {
     let known = step.registry().bucket_by_id(place.bucket);
-    let n = known.map_or(u8::MAX, |bucket| bucket.settings.n.max(N_DEFAULT));
+    let n = known.map_or(u8::MAX, |bucket| bucket.settings.n);
+    let n = step
+        .layout()
+        .n_of(place.copies(n))
+        .into_iter()
+        .fold(n.max(N_DEFAULT), u8::max);
     step.layout().homes(place.partition, n).collect()
 }
 
@@ -32,7 +37,11 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
     }
     let known = step.registry().bucket_by_id(place.bucket);
     let n = known.map_or(body.homes, |bucket| bucket.settings.n);
-    let asked = n.max(body.homes).max(N_DEFAULT);
+    let asked = step
+        .layout()
+        .n_of(place.copies(n))
+        .into_iter()
+        .fold(body.homes.max(N_DEFAULT), u8::max);
     (n, step.layout().homes(place.partition, asked).collect())
 }
 
