@@ -72,6 +72,8 @@ pub enum ClusterEvent {
     /// This node cannot read its register of a key. It takes no part in the key's rounds until it has
     /// copied the register from other homes (rule C6).
     RegisterDamaged { of: ObjectKey },
+    /// The autopilot on this node proposes a layout without a dead member (rule L2).
+    AutopilotRemoves { member: NodeId },
     /// A repair that an operator asked for has begun on this node.
     RepairBegun,
     /// The repair has ended.

@@ -78,6 +78,7 @@ fn happened(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> What 
             member: Some(node(*id)),
             on: *on,
         }),
+        ClusterEvent::AutopilotRemoves { member } => What::AutopilotRemoves(node(*member)),
         ClusterEvent::Rejoined => What::Rejoined(v1::Rejoined {}),
         ClusterEvent::ClockOff { ahead_ms } => What::ClockOff(v1::ClockOff { ahead_ms: *ahead_ms }),
         ClusterEvent::ClockRight => What::ClockRight(v1::ClockRight {}),

@@ -76,6 +76,8 @@ enum EventKind {
     Maintenance { member: Node, on: bool },
     /// Others considered the reporting node down. It has rejoined
     Rejoined,
+    /// The autopilot proposes a layout without this dead member
+    AutopilotRemoves { member: Node },
     /// The reporting node's clock differs from most others. Positive: it is ahead
     ClockOff { ahead_ms: i64 },
     /// The reporting node's clock is right again
@@ -248,6 +250,7 @@ fn event_kind(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> Eve
             member: node(id),
             on: *on,
         },
+        ClusterEvent::AutopilotRemoves { member } => EventKind::AutopilotRemoves { member: node(member) },
         ClusterEvent::Rejoined => EventKind::Rejoined,
         ClusterEvent::ClockOff { ahead_ms } => EventKind::ClockOff { ahead_ms: *ahead_ms },
         ClusterEvent::ClockRight => EventKind::ClockRight,

@@ -15,12 +15,15 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, RequestBuilder, Url};
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::jwt::texts;
 use super::providers::ProviderConfig;
 
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
+/// Anybody can send a made-up code, and each one costs a request to the provider.
+const REDEEMING_MAX: usize = 8;
 const KEYS_MAX: usize = 100;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const FETCH_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,6 +38,7 @@ pub(crate) struct ProviderMetadata {
     document: Value,
     pub(crate) keys: Vec<Value>,
     fetched: Instant,
+    redeeming: Semaphore,
 }
 
 impl ProviderMetadata {
@@ -61,6 +65,7 @@ impl ProviderMetadata {
             document,
             keys,
             fetched: Instant::now(),
+            redeeming: Semaphore::new(REDEEMING_MAX),
         };
         if config.console {
             metadata.authorization_endpoint()?;
@@ -80,6 +85,10 @@ impl ProviderMetadata {
 
     /// The ID token for an authorization code.
     pub(crate) async fn redeem(&self, config: &ProviderConfig, grant: &[(&str, &str)]) -> Result<String, String> {
+        let _turn = self
+            .redeeming
+            .try_acquire()
+            .map_err(|_| "too many people are signing in at once")?;
         let mut request = self.http.post(endpoint(config, &self.document, "token_endpoint")?);
         let mut form = grant.to_vec();
         let supports = |method| texts(&self.document["token_endpoint_auth_methods_supported"]).any(|its| its == method);

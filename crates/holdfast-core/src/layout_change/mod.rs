@@ -21,6 +21,7 @@ use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
 use crate::coordinators::CoordinatorStep;
+use crate::event::ClusterEvent;
 use crate::ids::NodeId;
 use crate::layout::Layout;
 use crate::member::facts::Trust;
@@ -119,7 +120,10 @@ impl<'a> LayoutStep<'a> {
         }
         if self.layout().is_changing() {
             survey::SurveyOp::spawn(self);
-        } else if let Some(layout) = overdue.and_then(|dead| self.layout_without(dead)) {
+        } else if let Some(member) = overdue
+            && let Some(layout) = self.layout_without(member)
+        {
+            self.tell(ClusterEvent::AutopilotRemoves { member });
             ChooseOp::propose(self, layout);
         }
     }

@@ -15,6 +15,7 @@ use holdfast_core::request::{Answer, Request, StateChange, WriteChunk, WriteErro
 
 use super::ClusterClient;
 use super::body_memory::MemoryPermit;
+use super::registry::unix_ms;
 use super::requests::NO_REQUEST_ID;
 use crate::buffers::BodyBuffer;
 use crate::random::unique_id;
@@ -252,9 +253,4 @@ const fn unchanged(fault: WriteFault) -> WriteError {
         state: StateChange::Unchanged,
         fault,
     }
-}
-
-fn unix_ms() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.unwrap_or_default().as_millis() as u64
 }

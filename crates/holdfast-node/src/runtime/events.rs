@@ -88,6 +88,10 @@ impl Inner {
                 );
             }
             ClusterEvent::RegisterDamaged { of } => log_register_damaged(of),
+            ClusterEvent::AutopilotRemoves { member } => tracing::warn!(
+                member = name(*member),
+                "the autopilot removes a member that has been dead for too long; see `holdfast cluster layout`"
+            ),
             ClusterEvent::RepairBegun => {
                 tracing::info!("a repair has started: this node checks everything that it holds")
             }

@@ -17,6 +17,9 @@ use crate::trace_text;
 use crate::truth::{Truth, copies_of};
 use crate::world::RecordingDisk;
 
+/// Longer than forwarding a request takes, and much shorter than its deadline.
+const AT_ONCE_US: u64 = 100_000;
+
 /// The layouts that any node has taken for chosen.
 #[derive(Default, Debug)]
 pub struct ChosenLayouts(BTreeMap<LayoutStamp, Arc<Layout>>);
@@ -138,13 +141,14 @@ pub fn check_nothing_left(id: NodeId, node: &Node, disk: &RecordingDisk) -> Opti
 
 /// Checks an answer in a run without faults. A request may fail only because of what clients did.
 #[must_use]
-pub fn check_undisturbed(answer: &Answer) -> Option<String> {
+pub fn check_undisturbed(answer: &Answer, took_us: u64) -> Option<String> {
     let has_failed = match answer {
         // The homes have answered, but another client has replaced the write meanwhile (rule D7).
+        // A retry of a replaced write gets the same answer at once.
         Answer::WriteFailed(WriteError {
             fault: WriteFault::TimedOut { needed, synced },
             ..
-        }) => synced < needed,
+        }) => synced < needed && took_us > AT_ONCE_US,
         Answer::WriteFailed(error) => !matches!(
             error.fault,
             WriteFault::TooManySiblings

@@ -379,7 +379,12 @@ impl World {
             monitor.report(
                 self.now_us,
                 Promise::ChangesUnnoticed,
-                layouts::check_undisturbed(&answer),
+                layouts::check_undisturbed(
+                    &answer,
+                    in_flight
+                        .as_ref()
+                        .map_or(u64::MAX, |at| self.now_us.saturating_sub(at.arrival_us)),
+                ),
             );
         }
         if let Answer::Put(outcome) = &answer

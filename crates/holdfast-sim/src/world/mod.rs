@@ -162,6 +162,7 @@ enum Event {
 /// A request that waits for its reply.
 #[derive(Clone, Copy, Debug)]
 struct InFlight {
+    arrival_us: u64,
     member: usize,
     write: Option<(WriteIx, u8)>,
 }
@@ -350,9 +351,16 @@ impl World {
     ) -> ClientToken {
         self.next_token += 1;
         let token = ClientToken(self.next_token);
-        self.in_flight.insert(token, InFlight { member, write });
         let request = Box::new(request);
         let arrival_us = self.now_us + self.rng.between(50, 500);
+        self.in_flight.insert(
+            token,
+            InFlight {
+                arrival_us,
+                member,
+                write,
+            },
+        );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });
         self.queue
             .push(self.now_us + patience_us, Event::Client(ClientEvent::Timeout(token)));

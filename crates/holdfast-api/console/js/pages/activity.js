@@ -22,6 +22,7 @@ const TOLD = {
   stopped: (e) => ["nodes", "watch", [node(e.member), " was shut down"]],
   up: (e) => ["nodes", "good", [node(e.member), ` is up, was ${e.was}`]],
   maintenance: (e) => ["nodes", "away", [node(e.member), e.on ? " is in maintenance" : " is no longer in maintenance"]],
+  autopilot_removes: (e) => ["nodes", "alarm", ["has the autopilot remove ", node(e.member)]],
   rejoined: () => ["nodes", "watch", ["was considered down by others, and has rejoined"]],
   clock_off: (e) => ["nodes", "watch", [`has a clock ${Math.abs(e.ahead_ms)} ms ${e.ahead_ms < 0 ? "behind" : "ahead of"} the others`]],
   clock_right: () => ["nodes", "good", ["has a correct clock again"]],

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use crate::bucket::BucketSettings;
 use crate::condition::WriteCondition;
 use crate::content::Manifest;
+use crate::coordinators::put::ask::ask_those_up;
 use crate::coordinators::timed_out_write;
 use crate::coordinators::write_lease::{lease_tick_max, with_room};
 use crate::coordinators::{
@@ -450,6 +451,13 @@ impl Operation<CoordinatorLayer> for UploadOp {
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if let Goal::Create(info) = &self.goal {
+            // A node without connections says that nothing has changed, so that a gateway asks another one.
+            let mut reach = step.tally(self.place.partition, &self.settings, self.settings.w);
+            ask_those_up(step, &mut reach, false);
+            if reach.verdict() == QuorumState::Unreachable {
+                self.origin.answer(step, unchanged(unavailable_write(&reach)));
+                return Progress::Done;
+            }
             let row = upload_row(&self.place, info);
             return self.write(step, alloc::vec![row]);
         }
