@@ -92,6 +92,8 @@ pub struct BucketAccess {
     /// The switches of S3's public access block, one bit each.
     pub public_access_block: Option<u8>,
     pub ownership: BucketOwnership,
+    /// A bit for each feature that the bucket has ever used. Requests look up no setting of the others.
+    pub features: u8,
 }
 
 /// The owner of a bucket and of its objects.

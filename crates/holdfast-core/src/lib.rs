@@ -41,6 +41,7 @@ pub mod registry;
 pub mod repair;
 pub mod route_reply;
 pub mod scrub;
+pub mod sealed;
 pub mod storage;
 pub mod time;
 

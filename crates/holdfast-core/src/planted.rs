@@ -118,6 +118,8 @@ pub enum Planted {
     LostDiskIgnoresChoice,
     /// G3: tombstones are collected while former homes still hold rows.
     CollectedBesideFormerHomes,
+    /// D6: an expiry takes its tick from the clock.
+    ExpiryAtPresentTime,
 }
 
 impl Planted {

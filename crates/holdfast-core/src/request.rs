@@ -80,6 +80,9 @@ impl Put {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutValue {
     Deletion,
+    /// A job's deletion of the versions that the put's context covers. It hides no other version (rule D6).
+    /// A round takes it for a deletion.
+    Expiry,
     Object {
         /// The ETag without quotes.
         etag: String,

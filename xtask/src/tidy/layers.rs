@@ -52,6 +52,7 @@ const LAYERS: Layers = Layers {
                 "repair",
                 "route_reply",
                 "scrub",
+                "sealed",
                 "storage",
                 "time",
             ],

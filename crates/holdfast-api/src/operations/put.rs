@@ -110,7 +110,7 @@ impl ObjectRef<'_> {
 
     pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         let operation = match value {
-            PutValue::Deletion => SampledOperation::Delete,
+            PutValue::Deletion | PutValue::Expiry => SampledOperation::Delete,
             PutValue::Object { .. } => SampledOperation::Put,
         };
         let put = Put {

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use crate::content::{BodyForm, Content, StoredBody, VersionKind};
 use crate::replica::copies::body_digest;
 use crate::request::PutValue;
+use crate::sealed::{SEALED_HEADER, plain_size};
 use crate::wire::rows::encode_manifest;
 
 /// The content and the body row of a put.
 pub(crate) fn content_of(value: &PutValue) -> (Content, Bytes) {
     match value {
-        PutValue::Deletion => (Content::deletion(), Bytes::new()),
+        PutValue::Deletion | PutValue::Expiry => (Content::deletion(), Bytes::new()),
         PutValue::Object { etag, headers, body } => {
             let (form, row) = match body {
                 StoredBody::Inline(bytes) if bytes.is_empty() => (BodyForm::Empty, Bytes::new()),
@@ -36,11 +37,12 @@ pub(crate) fn content_of(value: &PutValue) -> (Content, Bytes) {
                     (form, row)
                 }
             };
+            let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
             let (etag, headers) = (etag.clone(), headers.clone());
             (
                 Content {
                     kind: VersionKind::Value,
-                    size: body.size(),
+                    size: if is_sealed { plain_size(body) } else { body.size() },
                     etag,
                     headers,
                     body: form,

@@ -232,7 +232,7 @@ impl CoordinatorStep<'_> {
     /// bound or for a lease, or another home gets it.
     pub(crate) fn begin_put(&mut self, incoming: IncomingPut) {
         let Put { settings, value, .. } = &incoming.put;
-        if *value != PutValue::Deletion
+        if matches!(value, PutValue::Object { .. })
             && let Err(refusal) = self.refuse_if_bucket_closed(settings.id, settings.version)
         {
             let answer = if incoming.may_have_begun { unknown } else { unchanged };

@@ -85,9 +85,15 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     writer.u8(SIDE_VERSION);
     match entry {
         RegistryEntry::Bucket(bucket) if bucket.access != BucketAccess::default() => {
-            let ownership = &bucket.access.ownership;
-            let has_ownership = *ownership != BucketOwnership::default();
-            writer.u8(if has_ownership { 5 } else { 2 });
+            let (ownership, has_features) = (&bucket.access.ownership, bucket.access.features != 0);
+            let has_ownership = *ownership != BucketOwnership::default() || has_features;
+            writer.u8(if has_features {
+                7
+            } else if has_ownership {
+                5
+            } else {
+                2
+            });
             write_bucket(&mut writer, bucket);
             bucket.access.policy.write(&mut writer);
             bucket.access.public_access_block.write(&mut writer);
@@ -95,6 +101,9 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
                 ownership.user.write(&mut writer);
                 ownership.of_objects.write(&mut writer);
                 ownership.acl.write(&mut writer);
+            }
+            if has_features {
+                writer.u8(bucket.access.features);
             }
         }
         RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
@@ -142,21 +151,27 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
     let entry = match reader.u8()? {
         0 => RegistryEntry::Bucket(read_bucket(&mut reader)?),
         1 => RegistryEntry::Key(read_access_key(&mut reader)?),
-        kind @ (2 | 5) => {
+        kind @ (2 | 5 | 7) => {
             let bucket = read_bucket(&mut reader)?;
             let mut access = BucketAccess {
                 policy: Field::read(&mut reader)?,
                 public_access_block: Field::read(&mut reader)?,
-                ownership: BucketOwnership::default(),
+                ..BucketAccess::default()
             };
-            if kind == 5 {
+            if kind != 2 {
                 access.ownership = BucketOwnership {
                     user: Field::read(&mut reader)?,
                     of_objects: Field::read(&mut reader)?,
                     acl: Field::read(&mut reader)?,
                 };
             }
-            if access == BucketAccess::default() || (kind == 5 && access.ownership == BucketOwnership::default()) {
+            if kind == 7 {
+                access.features = reader.u8()?;
+            }
+            if access == BucketAccess::default()
+                || (kind == 7 && access.features == 0)
+                || (kind == 5 && access.ownership == BucketOwnership::default())
+            {
                 return Err(DecodeError::NotCanonical {
                     what: "access to a bucket",
                 });

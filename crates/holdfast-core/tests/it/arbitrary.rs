@@ -222,11 +222,12 @@ fn shared_text() -> BoxedStrategy<Option<std::sync::Arc<str>>> {
 fn access() -> BoxedStrategy<BucketAccess> {
     let ownership = (shared_text(), any::<Option<u8>>(), shared_text())
         .prop_map(|(user, of_objects, acl)| BucketOwnership { user, of_objects, acl });
-    (shared_text(), any::<Option<u8>>(), ownership)
-        .prop_map(|(policy, public_access_block, ownership)| BucketAccess {
+    (shared_text(), any::<Option<u8>>(), ownership, 0..3_u8)
+        .prop_map(|(policy, public_access_block, ownership, features)| BucketAccess {
             policy,
             public_access_block,
             ownership,
+            features,
         })
         .boxed()
 }

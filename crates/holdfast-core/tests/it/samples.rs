@@ -265,6 +265,19 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
             ),
         ),
         (
+            "entry-bucket-features",
+            row(
+                RegistryEntry::Bucket(Bucket {
+                    access: BucketAccess {
+                        features: 9,
+                        ..BucketAccess::default()
+                    },
+                    ..bucket()
+                }),
+                Bytes::new(),
+            ),
+        ),
+        (
             "entry-key-policy",
             row(
                 RegistryEntry::Key(AccessKey {
@@ -783,6 +796,7 @@ fn requests() -> Vec<(&'static str, Request)> {
         ("put-inline", put(object(inline), Some(context()))),
         ("put-chunked", put(object(chunked), None)),
         ("put-deletion", put(PutValue::Deletion, None)),
+        ("put-expiry", put(PutValue::Expiry, None)),
         (
             "get",
             Request::Get(Get {

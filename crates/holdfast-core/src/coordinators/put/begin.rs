@@ -95,7 +95,7 @@ impl PutOp {
         if let Some(fault) = too_late(step, &content, *content_ms) {
             return Err(incoming.refuse(step, fault));
         }
-        let is_deletion = matches!(put.value, PutValue::Deletion);
+        let is_deletion = content.is_deletion();
         if step.storage.is_full() && (!is_deletion || step.storage.refuses_deletions()) {
             return Err(incoming.refuse(step, WriteFault::DiskFull));
         }
@@ -107,6 +107,7 @@ impl PutOp {
                 id: *request,
                 settings,
                 is_blind: put.context.is_none(),
+                is_expiry: put.value == PutValue::Expiry && !step.is_planted(Planted::ExpiryAtPresentTime),
                 waits_for_all: put.wait_all,
                 multipart: multipart.clone(),
                 given: put.context.clone().unwrap_or_default(),

@@ -24,7 +24,7 @@ pub(crate) use crate::coordinators::put::begin::{IncomingPut, NotBegun};
 use crate::coordinators::stand_ins::StandIns;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::coordinators::{Origin, timed_out_write, unavailable_write, unchanged, unknown, write_fault};
-use crate::ids::{Dot, NodeId, RequestId, Tick};
+use crate::ids::{ActorId, Dot, NodeId, RequestId, Tick};
 use crate::message::{Message, MultipartRow, OpId, RecordCopy, Refusal, WriteReceipt};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::place::Place;
@@ -69,6 +69,8 @@ struct PutRequest {
     settings: BucketSettings,
     /// The client gave no context: it wants to replace whatever is there (rule D4).
     is_blind: bool,
+    /// A job deletes what it has read (rule D6).
+    is_expiry: bool,
     /// The client waits for every home, not only for W.
     waits_for_all: bool,
     /// Rows of an upload that change in the same batch.
@@ -145,14 +147,22 @@ impl PutOp {
         step.wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
-    /// Issues a dot above all that was seen, and writes this node's copy with it.
-    fn write_own(
-        &mut self,
+    /// Issues a dot above all that was seen. That of an expiry lies right above what its job has read, so
+    /// that every later write outranks it. No node may use so old a tick, so its actor is the request itself.
+    fn new_dot(
+        &self,
         step: &mut CoordinatorStep<'_>,
-        before: Option<LocalCopy>,
-        mut own: Context,
-    ) -> Result<(), NotBegun> {
-        let copy = before.clone().unwrap_or_default();
+        copy: &mut LocalCopy,
+        own: &mut Context,
+    ) -> Result<Dot, NotBegun> {
+        if self.request.is_expiry {
+            let tick = Tick(own.tick_max().0.saturating_add(1));
+            return Ok(Dot {
+                actor: ActorId(self.request.id.0 as u64),
+                life: tick,
+                tick,
+            });
+        }
         own.cover_attempts(self.request.id, self.request.granted_up_to);
         let seen = copy.record.tick_max().max(own.tick_max());
         let (local, tick) = step
@@ -161,15 +171,23 @@ impl PutOp {
         if !self.request.origin.allows(tick) {
             return Err(NotBegun::NoLease(tick));
         }
-        let mut after = LocalCopy {
-            local,
-            record: copy.record,
-        };
-        self.version.dot = Dot {
+        copy.local = local;
+        Ok(Dot {
             actor: step.identity().actor,
             life: local.life,
             tick,
-        };
+        })
+    }
+
+    /// Writes this node's copy with a new dot.
+    fn write_own(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        before: Option<LocalCopy>,
+        mut own: Context,
+    ) -> Result<(), NotBegun> {
+        let mut after = before.clone().unwrap_or_default();
+        self.version.dot = self.new_dot(step, &mut after, &mut own)?;
         let version = Version {
             dot: self.version.dot,
             request: self.request.id,

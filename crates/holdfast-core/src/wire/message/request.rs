@@ -147,6 +147,7 @@ impl Field for PutValue {
     fn write(&self, to: &mut Encoder) {
         match self {
             Self::Deletion => to.u8(0),
+            Self::Expiry => to.u8(2),
             Self::Object { etag, headers, body } => {
                 to.u8(1);
                 to.str(etag);
@@ -159,6 +160,7 @@ impl Field for PutValue {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         match from.u8()? {
             0 => Ok(Self::Deletion),
+            2 => Ok(Self::Expiry),
             1 => Ok(Self::Object {
                 etag: from.str("etag", ETAG_BYTES_MAX)?,
                 headers: read_headers(from)?,
