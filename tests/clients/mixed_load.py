@@ -3,10 +3,12 @@
 Each client has keys of its own, so it knows what they hold. It repeats a request only if the connection failed.
 """
 
+import json
 import random
 import time
 from collections import Counter
 from collections.abc import Callable
+from copy import copy
 from functools import cache
 from threading import Event, Lock, Thread
 from typing import Any
@@ -14,6 +16,8 @@ from typing import Any
 import harness
 from botocore import exceptions
 from harness import KIB, MIB, md5
+from members import until
+from nodes import BINARY
 
 BUCKET = "load"
 BROKEN = (exceptions.ConnectionError, exceptions.ConnectionClosedError, exceptions.ResponseStreamingError, exceptions.IncompleteReadError)
@@ -93,8 +97,43 @@ class Writer:
         wrong = listed ^ {key for key, held in self.held.items() if held}
         assert not wrong, f"the listing is wrong about {sorted(wrong)[:5]}"
 
+    def expect_all(self, endpoints: list[str]) -> None:
+        reader = copy(self)
+        reader.endpoints = endpoints
+        reader.listing()
+        for key in self.held:
+            reader.expect(key)
+
     def steps(self) -> list[Callable[[], None]]:
         return [self.multipart, *[self.small, self.read, self.chunked, self.small, self.conditional, self.read, self.delete, self.listing] * 25]
+
+
+class FileCopier(Writer):
+    """Moves large files with `holdfast cp`, straight to and from the nodes that hold them."""
+
+    def __init__(self, name: str, endpoints: list[str], size: int) -> None:
+        super().__init__(name, endpoints)
+        self.file, self.size, self.copied = harness.WORK / name, size, 0
+
+    def cp(self, source: object, target: object) -> None:
+        nodes = {"HOLDFAST_S3_ENDPOINTS": ",".join(self.endpoints), "HOLDFAST_REST_ENDPOINTS": ",".join(harness.REST_ENDPOINTS)}
+        told = harness.run(BINARY, "cp", source, target, "--json", **nodes)
+        assert json.loads(told.splitlines()[0])["nodes"], f"the transfer was not direct: {told}"
+        self.copied += 1
+
+    def upload(self) -> None:
+        key, body = self.key("file", 4), self.random.randbytes(self.size)
+        self.cp(harness.write_file(self.file, body), f"hf://{BUCKET}/{key}")
+        self.held[key] = md5(body)
+
+    def download(self) -> None:
+        key = self.random.choice([*self.held])
+        self.file.unlink(missing_ok=True)
+        self.cp(f"hf://{BUCKET}/{key}", self.file)
+        assert md5(self.file.read_bytes()) == self.held[key], f"{key} came back with other bytes"
+
+    def steps(self) -> list[Callable[[], None]]:
+        return [self.upload, *[self.download] * 5]
 
 
 class MixedLoad:
@@ -121,9 +160,9 @@ class MixedLoad:
 
     def assert_served(self) -> None:
         """Every client has been served since the last call, and none has failed."""
-        failures, done, self.failures, self.done = self.failures, self.done, [], Counter()
+        until(lambda: self.failures or len(self.done) == len(self.writers))
+        failures, self.failures, self.done = self.failures, [], Counter()
         assert not failures, f"{len(failures)} requests failed: {failures[:4]}"
-        assert len(done) == len(self.writers), done
 
     def stop(self) -> None:
         self.over.set()

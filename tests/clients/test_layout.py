@@ -1,37 +1,15 @@
 """What an operator sees while five nodes shrink to one: previews, refusals, progress, health, and the last resorts."""
 
 import json
-import subprocess
-import time
-from typing import Any
 
 import requests
 
 import harness
 import nodes
 from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, random_bytes
+from members import cluster, health_with, says
 
 OBJECTS = {f"large-{seed}": random_bytes(MIB, seed) for seed in range(32)}
-
-
-def cluster(words: str, code: int = 0, at: int = 0) -> str:
-    command = [nodes.BINARY, "cluster", *words.split(), "--rest-endpoint", REST_ENDPOINTS[at]]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
-    assert done.returncode == code, (words, done.returncode, done.stdout, done.stderr)
-    return done.stdout + done.stderr
-
-
-def says(words: str, code: int, *parts: str, at: int = 0) -> None:
-    said = cluster(words, code, at)
-    assert all(part in said for part in parts), said
-
-
-def health_with(part: str) -> dict[str, Any]:
-    deadline = time.monotonic() + 60
-    while part not in (said := nodes.status(0)):
-        assert time.monotonic() < deadline, said
-        time.sleep(0.3)
-    return json.loads(said)
 
 
 def roles() -> dict[str, str]:

@@ -1,6 +1,5 @@
 """A cluster grows from one node to five and shrinks to four, under load, without a failed request or a lost object."""
 
-import json
 import shutil
 import sys
 from pathlib import Path
@@ -8,35 +7,11 @@ from pathlib import Path
 import harness
 import nodes
 from harness import REST_ENDPOINTS, S3_ENDPOINTS, check, run
-from members import change, members_up, until
+from members import all_see, change, directory, grow, log, until
 from mixed_load import BUCKET, MixedLoad, Writer
 
 sys.path.append(str(Path(__file__).parent.parent / "systems"))
 from gateway import Gateway
-
-PORT_BASE = int(S3_ENDPOINTS[0].rsplit(":", 1)[1])
-
-
-def directory(node: int) -> Path:
-    return Path(nodes.DATA) / f"node-{node}"
-
-
-def log(node: int) -> str:
-    return (directory(node) / "log").read_text()
-
-
-def grow(*new: int) -> None:
-    for node in new:
-        nodes.PIDS.append(json.loads(run(nodes.BINARY, "dev", "add-node", "--data", nodes.DATA, "--json"))["pid"])
-        S3_ENDPOINTS.append(f"http://127.0.0.1:{PORT_BASE + 10 * node}")
-        REST_ENDPOINTS.append(f"http://127.0.0.1:{PORT_BASE + 10 * node + 1}")
-        until(lambda: f"holdfast cluster add node-{node}" in log(node))
-    change(REST_ENDPOINTS[0], "add", *(f"node-{node}" for node in new))
-
-
-def all_see(asked: range, names: list[str]) -> None:
-    until(lambda: all(members_up(REST_ENDPOINTS[node]) == dict.fromkeys(names, True) for node in asked))
-
 
 harness.s3_client().create_bucket(Bucket=BUCKET)
 # Both know only the founder. One of them gets no request until the founder has left.
@@ -86,10 +61,7 @@ with check("every object is there, also without the last of the first three node
     load.stop()
     nodes.stop(2)
     for writer in [first_day, *load.writers]:
-        writer.endpoints = [idle_gateway.s3, *(S3_ENDPOINTS[node] for node in (1, 3, 4))]
-        writer.listing()
-        for key in writer.held:
-            writer.expect(key)
+        writer.expect_all([idle_gateway.s3, *(S3_ENDPOINTS[node] for node in (1, 3, 4))])
 
 with check("`holdfast dev` starts the present members again"):
     run(nodes.BINARY, "dev", "--detach", "--data", nodes.DATA)

@@ -377,6 +377,7 @@ LAYOUT_REFUSALS: dict[str, tuple[Json, str]] = {
     ".add": ({".add": ["node-1"]}, "serving already"),
     ".drain": ({".drain": ["node-0", "node-1", "node-2"]}, "no member would be left"),
     ".remove": ({".remove": ["node-1"]}, "node-1 is up"),
+    ".copies": ({".copies": {"nowhere": 5}}, "nowhere does not exist"),
     ".cancel": ({".cancel": True}, "nothing_to_cancel"),
     ".give_up": ({".give_up": True}, "only the removal"),
     ".force": ({".force": True, ".remove": ["node-1"]}, "has_majority"),

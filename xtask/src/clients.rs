@@ -24,7 +24,9 @@ const NODES: u16 = 3;
 const SYSTEM_NODES: u16 = 5;
 /// Scripts whose story begins with another number of members, and how many.
 const OTHER_SIZES: &[(&str, u16)] = &[
+    ("copies", 5),
     ("gateway", 5),
+    ("growth", 1),
     ("joining", 1),
     ("layout", 5),
     ("members", 1),
@@ -57,12 +59,13 @@ const TLS_TOO: &[&str] = &[
     "s3_requests",
 ];
 /// Those that `ci` leaves to `soak`: `aws` is made of the same library as `boto3`, and `rest` asks
-/// the same port as `grpc`.
-const TLS_SOAKED: &[&str] = &["aws-tls", "rest-tls"];
+/// the same port as `grpc`. `growth` runs twenty nodes for minutes.
+const SOAKED: &[&str] = &["aws-tls", "growth", "rest-tls"];
 /// The longest begin first, so that none of them runs alone at the end.
 const LONGEST: &[&str] = &[
     "members",
     "joining",
+    "copies",
     "forget",
     "kill9",
     "node_keys",
@@ -76,7 +79,7 @@ const TLS_SUFFIX: &str = "-tls";
 const AT_ONCE: usize = 3;
 /// Scripts that load the machine or measure how long something takes: they run after the others,
 /// alone.
-const ALONE: &[&str] = &["bounds", "cancel", "frozen", "overload"];
+const ALONE: &[&str] = &["bounds", "cancel", "frozen", "growth", "overload"];
 /// No script needs a tenth of it on an idle machine; a client that hangs must not hang the build.
 const SCRIPT_S_MAX: u32 = 900;
 
@@ -92,7 +95,7 @@ struct Programs {
 /// The step of `ci`.
 pub fn run_all() -> Outcome {
     let mut scripts = scripts()?;
-    scripts.retain(|name| !TLS_SOAKED.contains(&name.as_str()));
+    scripts.retain(|name| !SOAKED.contains(&name.as_str()));
     run_scripts(&scripts, &[])
 }
 

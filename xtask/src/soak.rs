@@ -13,7 +13,7 @@ const SOAK: Sequence = Sequence {
     steps: &[
         Step {
             name: "clients",
-            proves: "client scripts at full length, and every client over HTTPS too",
+            proves: "client scripts at full length, growth to twenty nodes, and every client over HTTPS too",
             is_beside: false,
             run: clients::soak,
         },

@@ -15,6 +15,10 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", with_separators(count), if count == 1 { one } else { many })
 }
 
+pub(crate) fn copies_text(count: usize) -> String {
+    counted(count as u64, "copy", "copies")
+}
+
 /// Formats a number with a comma every three digits.
 fn with_separators(count: u64) -> String {
     let digits = count.to_string();

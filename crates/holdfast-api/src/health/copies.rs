@@ -9,8 +9,9 @@ use holdfast_core::member::facts::Hinted;
 use holdfast_core::registry::N_DEFAULT;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::layout_change::settings_in;
 use crate::server::MemberStatus;
-use crate::wording::{counted, join_names};
+use crate::wording::{copies_text, counted, join_names};
 
 /// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,10 +57,6 @@ impl Replication {
 /// A warning if a bucket with these settings stops when any one node is down.
 pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
     Replication::of(settings, members).all_nodes_needed(members)
-}
-
-fn copies(count: usize) -> String {
-    counted(count as u64, "copy", "copies")
 }
 
 /// The members that hold the data before a joint layout, or after it.
@@ -109,8 +106,10 @@ impl ClusterHealth<'_> {
         }
         let usual = Replication::by_default(all);
         let mut groups: BTreeMap<Replication, Vec<&str>> = BTreeMap::new();
-        for (name, settings) in self.buckets {
-            groups.entry(Replication::of(*settings, all)).or_default().push(name);
+        for (name, row) in self.buckets {
+            let [old, new] = settings_in(self.layout, *row);
+            let settings = if set.is_old { old } else { new };
+            groups.entry(Replication::of(settings, all)).or_default().push(name);
         }
         if groups.remove(&usual).is_some() || groups.is_empty() {
             findings.extend(self.judge_replication(usual, set));
@@ -165,14 +164,14 @@ impl ClusterHealth<'_> {
             let which = if writers.len() < w { "Writes" } else { "Some writes" };
             failures.push(format!(
                 "{which} fail: they need {}, and {new_copies} can be stored.",
-                copies(w)
+                copies_text(w)
             ));
         }
         if old_copies < r {
             let percent = (readable.iter().filter(|count| **count < r).count() * 100).div_ceil(readable.len());
             failures.push(format!(
                 "{percent} % of the objects may be unreadable: a read needs {}, and they have as few as {old_copies}.",
-                copies(r)
+                copies_text(r)
             ));
         }
         if !failures.is_empty() {
@@ -186,7 +185,7 @@ impl ClusterHealth<'_> {
             1 => " until it is back",
             _ => " until the nodes are back",
         };
-        let text = format!("{which} objects have {} instead of {n}{until}.", copies(fewest));
+        let text = format!("{which} objects have {} instead of {n}{until}.", copies_text(fewest));
         (fewest < n).then_some(FindingKind::CopiesMissing.says(text))
     }
 

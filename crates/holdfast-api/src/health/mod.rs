@@ -17,13 +17,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::NodeId;
 use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::member::facts::Trust;
 use holdfast_core::repair::RepairReport;
 use holdfast_store::DiskBytes;
 
+use crate::layout_change::NamedBucket;
 use crate::serve::CertificateValidity;
 use crate::server::{ClusterView, MemberStatus};
 use crate::wording::join_names;
@@ -37,7 +37,7 @@ pub(crate) use report::{MemberReport, MoveReport, VERSION};
 pub(crate) struct ClusterHealth<'a> {
     pub(crate) view: &'a ClusterView,
     pub(crate) layout: &'a Layout,
-    pub(crate) buckets: &'a [(&'a str, BucketSettings)],
+    pub(crate) buckets: &'a [NamedBucket<'a>],
     /// The reports of the members, this node included.
     pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
     /// This node's repair.

@@ -13,15 +13,16 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
-use crate::layout_change::member_names;
+use crate::layout_change::{largest_n, member_names};
 use crate::server::MemberStatus;
-use crate::wording::{bytes_text, duration_text, progress_text};
+use crate::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
 
 /// A member moves nothing while it counts the chunks of its disk, which takes minutes.
 const STUCK_AFTER_S: u64 = 1_800;
 
-/// `filling`: new homes copy the records. `moving`: chunks follow. `finishing`: drained members shut
-/// down, or a member has not reported yet
+/// `filling`: new homes copy the records, and also the chunks if a bucket gets more copies. `moving`:
+/// chunks follow, and surplus copies go. `finishing`: drained members shut down, a member has not
+/// reported yet, or a bucket still shows its old number of copies
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ChangePhase {
@@ -79,10 +80,19 @@ impl ClusterHealth<'_> {
             .max()
             .filter(|_| stuck.is_none());
         let how_far = percent.map_or_else(String::new, |percent| format!(": {}", progress_text(percent, left_s)));
+        let outdated = self
+            .buckets
+            .iter()
+            .find(|(_, row)| layout.settled_settings(*row) != *row);
         let (phase, sentence) = if layout.is_joint() {
+            let what = match reports().map(|report| report.left_bytes).sum() {
+                _ if !layout.sends_chunks_first() => "copies the records".to_owned(),
+                0 => "copies the objects".to_owned(),
+                bytes => format!("has {} to copy", bytes_text(bytes)),
+            };
             (
                 ChangePhase::Filling,
-                format!("The layout is changing. Step 1 of 2 copies the records{how_far}."),
+                format!("{} Step 1 of 2 {what}{how_far}.", self.what_changes()),
             )
         } else if !busy.is_empty() {
             let what = if left > 0 {
@@ -100,6 +110,11 @@ impl ClusterHealth<'_> {
             (
                 ChangePhase::Finishing,
                 format!("Waiting for {awaited} to confirm that all data are in place."),
+            )
+        } else if let Some((name, _)) = outdated {
+            (
+                ChangePhase::Finishing,
+                format!("Waiting for a majority of the members to record the new number of copies of bucket {name}."),
             )
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
@@ -119,11 +134,43 @@ impl ClusterHealth<'_> {
         )
     }
 
+    fn what_changes(&self) -> String {
+        let each = self
+            .buckets
+            .iter()
+            .map(|(name, row)| (*name, self.layout.n_of(row.copies())));
+        let changing: Vec<_> = each.filter(|(_, [old, new])| old != new).collect();
+        match changing[..] {
+            [] => "The layout is changing.".to_owned(),
+            [(name, [old, new])] => format!("Bucket {name} goes from {old} to {}.", copies_text(new.into())),
+            _ => format!(
+                "Buckets {} change their number of copies.",
+                join_names(&Vec::from_iter(changing.iter().map(|(name, _)| *name)))
+            ),
+        }
+    }
+
     fn why_stuck(&self, busy: &[MoveReport]) -> Option<String> {
         let (layout, n) = (self.layout, self.most_copies());
         let mut needed: BTreeSet<NodeId> = busy.iter().filter_map(|report| report.waits_for.map(NodeId)).collect();
         for partition in layout.partitions().take_while(|_| layout.is_joint()) {
             needed.extend(layout.homes(partition, n).skip(layout.old_homes(partition, n).count()));
+        }
+        // A change of copies involves every member. Only more copies need free space.
+        if layout.changing_copies().next().is_some() {
+            needed.extend(
+                layout
+                    .serving()
+                    .filter(|_| layout.sends_chunks_first())
+                    .map(|member| member.id),
+            );
+            needed.extend(
+                self.view
+                    .members
+                    .iter()
+                    .filter(|member| !member.up)
+                    .map(|member| member.id),
+            );
         }
         let blocks = |member: &&MemberStatus| match layout.role(member.id) {
             Some(MemberRole::Leaving) => !member.up,
@@ -146,9 +193,8 @@ impl ClusterHealth<'_> {
     }
 
     fn most_copies(&self) -> u8 {
-        self.buckets
-            .iter()
-            .map(|(_, settings)| settings.n)
+        largest_n(self.layout, self.buckets)
+            .into_iter()
             .fold(N_DEFAULT, u8::max)
     }
 

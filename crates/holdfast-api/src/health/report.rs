@@ -44,8 +44,9 @@ pub(crate) struct MoveReport {
     /// Era and epoch of that layout.
     pub(crate) stamp: (u32, u64),
     pub(crate) is_done: bool,
-    /// In a joint layout: partitions to copy, counted for each source. Else: bytes to send.
+    /// Bytes to send. In a joint layout without such bytes: partitions to copy, counted for each source.
     pub(crate) left: u64,
+    pub(crate) left_bytes: u64,
     pub(crate) total: u64,
     pub(crate) left_s: Option<u64>,
     /// For how long it has moved nothing.

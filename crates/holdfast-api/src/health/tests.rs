@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::bucket::BucketSettings;
-use holdfast_core::ids::{ActorId, NodeId, Tick};
+use holdfast_core::ids::{ActorId, BucketId, NodeId, Tick};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::member::state::MemberState;
@@ -148,6 +148,18 @@ fn copies_on_a_removed_member_are_missing() {
         Ok,
         "copies the records. Some objects have 2 copies instead of 3.",
     );
+}
+
+#[test]
+fn a_change_of_copies_names_its_bucket_and_is_judged_by_both_numbers() {
+    let mut story = Story::of(5).bucket("photos", 3, false).down(5, 60);
+    let bucket = BucketId(7);
+    story.buckets[0].1.id = bucket;
+    story.edit = Some(LayoutEdit::Copies { bucket, from: 3, to: 5 });
+    story.mentions(Warning, Degraded, "waits for node-5");
+    story.mentions(Warning, Degraded, "Bucket photos goes from 3 to 5 copies.");
+    story.edit = Some(LayoutEdit::Copies { bucket, from: 3, to: 2 });
+    story.mentions(Alarm, Degraded, "Bucket photos: Some writes fail");
 }
 
 #[test]

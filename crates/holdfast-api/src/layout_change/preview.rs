@@ -1,23 +1,20 @@
 //! What a change would do: what moves, how long that takes, and which failures the cluster survives.
-//!
-//! **Weak**: bytes are estimated from the sizes of the stores, as if all partitions were equally full
-//! and all buckets had the largest N. Stores also hold deleted data that are not freed yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::bucket::BucketSettings;
-use holdfast_core::ids::NodeId;
+use holdfast_core::ids::{BucketId, NodeId};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole, QuorumsInUse};
 use holdfast_store::DiskBytes;
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::copies::PreviewedBucket;
 use super::tolerance::FailureTolerance;
-use super::{largest_n, member_names, partition_counts, role_name, settings_text};
+use super::{NamedBucket, largest_n, member_names, partition_counts, role_name, settings_text};
 use crate::health::MemberHealth;
 use crate::problem::{ApiResult, Problem};
-use crate::wording::{bytes_text, counted, duration_text};
+use crate::wording::{bytes_text, copies_text, counted, duration_text};
 
 /// A machine may need this long to restart.
 const RESTART_MS: u64 = 600_000;
@@ -27,7 +24,9 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) before: &'a Layout,
     pub(crate) change: &'a LayoutChange,
     pub(crate) next: &'a Layout,
-    pub(crate) buckets: &'a [BucketSettings],
+    pub(crate) buckets: &'a [NamedBucket<'a>],
+    /// The size of one copy of each bucket whose N changes in `next`, if it could be counted.
+    pub(crate) bucket_bytes: &'a BTreeMap<BucketId, u64>,
     pub(crate) quorums: &'a QuorumsInUse,
     pub(crate) up: &'a BTreeSet<NodeId>,
     pub(crate) members: &'a BTreeMap<NodeId, MemberHealth>,
@@ -42,6 +41,7 @@ pub(crate) struct ChangePreview {
     summary: Vec<String>,
     warnings: Vec<String>,
     members: Vec<PreviewedMember>,
+    buckets: Vec<PreviewedBucket>,
     moves: Vec<PlannedMove>,
     /// The sum of the moves
     bytes: u64,
@@ -89,19 +89,18 @@ struct PlannedMove {
 
 impl PlannedChange<'_> {
     pub(crate) fn preview(&self) -> ChangePreview {
-        let n = largest_n(self.buckets);
-        let [before, after] = [self.before, self.next].map(|layout| partition_counts(layout, n));
-        let partition_bytes = self.partition_bytes(&before);
+        let [before, after] =
+            [self.before, self.next].map(|layout| partition_counts(layout, largest_n(layout, self.buckets)));
+        let groups = self.bucket_groups();
         let (mut moves, mut traffic) = (Vec::new(), BTreeMap::<NodeId, [u64; 2]>::new());
-        for ((from, to), partitions) in self.moved_partitions(n) {
-            let bytes = partitions * partition_bytes.unwrap_or(0);
+        for ((from, to), (partitions, bytes)) in self.transfers(&groups) {
             traffic.entry(from).or_default()[0] += bytes;
             traffic.entry(to).or_default()[1] += bytes;
             let [from, to] = [from, to].map(|node| member_names(self.before, [node]));
             moves.push(PlannedMove {
                 from,
                 to,
-                partitions,
+                partitions: partitions.len() as u64,
                 bytes,
             });
         }
@@ -123,6 +122,7 @@ impl PlannedChange<'_> {
             duration_s: busiest.checked_div(self.next.settings().move_bytes_per_s),
             balance: self.balance(&after),
             members,
+            buckets: self.edited_buckets(),
             moves,
             tolerates_meanwhile,
             tolerates_afterwards,
@@ -133,48 +133,15 @@ impl PlannedChange<'_> {
                 .map(|partition| partition.0)
                 .collect(),
         };
-        preview.summary = self.summary(&preview, partition_bytes.is_some());
-        preview.warnings = [self.removal_warnings(&preview), self.warnings(&preview)].concat();
+        preview.summary = self.summary(&preview, groups.iter().all(|group| group.partition_bytes.is_some()));
+        let of_buckets = preview.buckets.iter().flat_map(|bucket| bucket.warnings.clone());
+        preview.warnings = [
+            of_buckets.collect(),
+            self.removal_warnings(&preview),
+            self.warnings(&preview),
+        ]
+        .concat();
         preview
-    }
-
-    fn partition_bytes(&self, counts: &BTreeMap<NodeId, [u64; 2]>) -> Option<u64> {
-        let (mut bytes, mut partitions) = (0_u64, 0_u64);
-        for (node, [count, _]) in counts
-            .iter()
-            .filter(|(node, _)| self.before.role(**node) != Some(MemberRole::Spare))
-        {
-            if let Some(MemberHealth {
-                stored_bytes: Some(stored),
-                refill: None,
-                ..
-            }) = self.members.get(node)
-            {
-                bytes += stored;
-                partitions += count;
-            }
-        }
-        bytes.checked_div(partitions)
-    }
-
-    /// By sender and receiver. The first home that holds a chunk sends it (rule L5).
-    fn moved_partitions(&self, n: u8) -> BTreeMap<(NodeId, NodeId), u64> {
-        let mut moved = BTreeMap::new();
-        for partition in self.before.partitions() {
-            let old: Vec<NodeId> = self.before.old_homes(partition, n).collect();
-            let new = self.next.new_homes(partition, n);
-            let Some(from) = new
-                .iter()
-                .chain(&old)
-                .find(|home| old.contains(home) && self.up.contains(*home))
-            else {
-                continue;
-            };
-            for to in new.iter().filter(|home| !old.contains(home)) {
-                *moved.entry((*from, *to)).or_default() += 1;
-            }
-        }
-        moved
     }
 
     fn member(&self, old: &Member, counts: [u64; 2], [sends_bytes, receives_bytes]: [u64; 2]) -> PreviewedMember {
@@ -230,10 +197,13 @@ impl PlannedChange<'_> {
         if self.change.edits.iter().all(is_setting) {
             return lines;
         }
+        lines.extend(preview.buckets.iter().flat_map(PreviewedBucket::summary));
         let bytes = bytes_text(preview.bytes);
         lines.push(match preview.duration_s {
             _ if preview.moves.is_empty() => "No member gets new data.".to_owned(),
-            _ if !is_size_known => "How much will move is unknown: no member has told the size of its data.".to_owned(),
+            _ if !is_size_known => {
+                "How much will move is unknown: the members have not told the size of the data.".to_owned()
+            }
             None => format!("About {bytes} will move, without a throttle."),
             Some(seconds) => format!(
                 "About {bytes} will move. That takes at least {} at {}/s for each member.",
@@ -280,7 +250,7 @@ impl PlannedChange<'_> {
     }
 
     fn warnings(&self, preview: &ChangePreview) -> Vec<String> {
-        let (n, mut warnings) = (largest_n(self.buckets), Vec::new());
+        let ([_, n], mut warnings) = (largest_n(self.next, self.buckets), Vec::new());
         let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(n));
         let [zones_before, zones] = [self.before, self.next].map(|layout| {
             BTreeSet::from_iter(layout.serving().map(|member| member.zone.as_str()))
@@ -290,7 +260,7 @@ impl PlannedChange<'_> {
         if copies < copies_before {
             warnings.push(format!(
                 "Objects will have {} instead of {copies_before}.",
-                counted(copies as u64, "copy", "copies")
+                copies_text(copies)
             ));
         } else if zones < zones_before {
             warnings.push(format!(
@@ -331,17 +301,19 @@ impl ChangePreview {
     /// Settings can be changed even while a running change lacks room.
     pub(crate) fn require_room(&self) -> ApiResult<()> {
         match self.members.iter().find(|member| !member.fits) {
-            Some(full) if self.members.iter().any(|member| member.edited) => Err(Problem::new(
-                StatusCode::CONFLICT,
-                "no_room",
-                format!(
-                    "the disk of {} has no room for about {} more",
-                    full.name,
-                    bytes_text(full.receives_bytes)
-                ),
-                "add a node or free space first, or lower that member's capacity with `holdfast cluster set`; \
+            Some(full) if !self.buckets.is_empty() || self.members.iter().any(|member| member.edited) => {
+                Err(Problem::new(
+                    StatusCode::CONFLICT,
+                    "no_room",
+                    format!(
+                        "the disk of {} has no room for about {} more",
+                        full.name,
+                        bytes_text(full.receives_bytes)
+                    ),
+                    "add a node or free space first, or lower that member's capacity with `holdfast cluster set`; \
                  --ignore-space overrules this estimate",
-            )),
+                ))
+            }
             _ => Ok(()),
         }
     }

@@ -16,6 +16,13 @@ pub(super) fn no_such_member(name: &str) -> Problem {
     )
 }
 
+pub(super) fn no_such_bucket(name: &str) -> Problem {
+    Problem {
+        what_to_do: "`holdfast ls` lists the buckets",
+        ..Problem::no_such_bucket(name)
+    }
+}
+
 pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Problem {
     let name = |node: &NodeId| member_names(layout, [*node]);
     let conflict = |error, message: &str, advice| Problem::new(StatusCode::CONFLICT, error, message, advice);
@@ -47,7 +54,8 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
         LayoutRefusal::NothingToCancel => conflict(
             "nothing_to_cancel",
             "no change is in its first step, or it has given data up",
-            "make the opposite change: `holdfast cluster add` keeps a member that is leaving, and `drain` undoes `add`",
+            "make the opposite change: `holdfast cluster add` keeps a member that is leaving, `drain` undoes `add`, \
+             and `copies` takes the former number",
         ),
         LayoutRefusal::WouldLoseData(partitions) => conflict(
             "would_lose_data",

@@ -1,16 +1,17 @@
 //! Turns an operator's request, which has names, into a change for the core.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::ids::NodeId;
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, N_ALL};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::refusal::{explain_refusal, no_such_member};
-use super::{member_names, stamp_text};
+use super::refusal::{explain_refusal, no_such_bucket, no_such_member};
+use super::{NamedBucket, member_names, stamp_text};
 use crate::problem::{ApiResult, Problem};
+use crate::wording::copies_text;
 
 /// 8 PiB. JSON cannot carry larger numbers exactly.
 const CAPACITY_BYTES_MAX: u64 = 1 << 53;
@@ -33,6 +34,8 @@ pub(crate) struct ChangeRequest {
     remove: Vec<String>,
     replace: Vec<MemberReplacement>,
     set: Vec<MemberUpdate>,
+    /// A new number of copies, from 1 to 254, by the name of the bucket. Its `r` and `w` become the majority
+    copies: BTreeMap<String, u8>,
     /// Undoes a change that is in the phase `filling`
     cancel: bool,
     /// What each member moves at most. 0: no limit
@@ -77,7 +80,13 @@ impl ChangeRequest {
     }
 
     /// `random` tells two forced layouts apart.
-    pub(crate) fn resolve(&self, layout: &Layout, up: &BTreeSet<NodeId>, random: u16) -> ApiResult<LayoutChange> {
+    pub(crate) fn resolve(
+        &self,
+        layout: &Layout,
+        buckets: &[NamedBucket<'_>],
+        up: &BTreeSet<NodeId>,
+        random: u16,
+    ) -> ApiResult<LayoutChange> {
         let based_on = self.based_on.as_ref().ok_or_else(|| {
             Problem::bad_request(
                 "based_on is missing",
@@ -99,11 +108,23 @@ impl ChangeRequest {
                 "give less, or turn it off",
             ));
         }
-        let edits = self.edits(layout, up)?;
+        let mut edits = self.edits(layout, up)?;
+        let stays = |node: &NodeId| !edits.contains(&LayoutEdit::Remove(*node));
+        let serving = layout.serving().map(|member| member.id).filter(stays);
+        let down: Vec<NodeId> = serving.filter(|node| !up.contains(node)).collect();
+        for (name, to) in &self.copies {
+            let bucket = buckets.iter().find(|(known, _)| known == name);
+            edits.push(copies_edit(
+                layout,
+                bucket.ok_or_else(|| no_such_bucket(name))?,
+                *to,
+                &down,
+            )?);
+        }
         if edits.is_empty() {
             return Err(Problem::bad_request(
                 "the change is empty",
-                "name a member or a setting",
+                "name a member, a bucket or a setting",
             ));
         }
         Ok(LayoutChange {
@@ -188,6 +209,43 @@ impl MemberUpdate {
             ..member.clone()
         })
     }
+}
+
+/// `down` are the serving members that are down, and that this change does not remove.
+fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[NodeId]) -> ApiResult<LayoutEdit> {
+    if !(1..N_ALL).contains(&to) {
+        return Err(Problem::bad_request(
+            "a bucket has 1 to 254 copies",
+            "3 copies serve with one node down, and 5 with two",
+        ));
+    }
+    let [old, new] = layout.n_of(row.copies());
+    if to == new {
+        let has = if old == new { "has" } else { "is going to" };
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "same_copies",
+            format!("the bucket {name} {has} {} already", copies_text(to.into())),
+            "give another number, or follow a running change with `holdfast cluster layout --wait`",
+        ));
+    }
+    // The change could not end, and would keep the autopilot from replacing the member.
+    if to != old && !down.is_empty() {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "member_down",
+            format!(
+                "a change of copies needs all serving members, and {} cannot be reached",
+                member_names(layout, down.iter().copied())
+            ),
+            "start what is down; if it is lost for good, first use `holdfast cluster remove` or `holdfast cluster replace`",
+        ));
+    }
+    Ok(LayoutEdit::Copies {
+        bucket: row.id,
+        from: row.n,
+        to,
+    })
 }
 
 fn find<'a>(layout: &'a Layout, name: &str) -> ApiResult<&'a Member> {

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::{NodeId, Partition};
 use holdfast_core::layout::{Layout, N_ALL};
 use holdfast_core::registry::N_DEFAULT;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::{NamedBucket, settings_in};
 use crate::wording::counted;
 
 /// Any so many nodes, or else zones, may fail while all buckets serve. Members that are down have
@@ -21,13 +21,14 @@ pub(super) struct FailureTolerance {
 
 impl FailureTolerance {
     /// While the layout is joint, and once it is settled. `None`: a quorum is missing already.
-    pub(super) fn of(layout: &Layout, buckets: &[BucketSettings], up: &BTreeSet<NodeId>) -> [Option<Self>; 2] {
-        let mut quorums: BTreeSet<(u8, u8)> = buckets
-            .iter()
-            .map(|bucket| (bucket.n, bucket.r.max(bucket.w)))
-            .collect();
-        quorums.extend(buckets.is_empty().then_some((N_DEFAULT, N_DEFAULT / 2 + 1)));
-        let worst = |homes: &dyn Fn(Partition, u8) -> Vec<NodeId>| -> Option<Self> {
+    pub(super) fn of(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> [Option<Self>; 2] {
+        let worst = |side: usize, homes: &dyn Fn(Partition, u8) -> Vec<NodeId>| -> Option<Self> {
+            let mut quorums: BTreeSet<(u8, u8)> = buckets
+                .iter()
+                .map(|(_, row)| settings_in(layout, *row)[side])
+                .map(|bucket| (bucket.n, bucket.r.max(bucket.w)))
+                .collect();
+            quorums.extend(buckets.is_empty().then_some((N_DEFAULT, N_DEFAULT / 2 + 1)));
             let all = homes(Partition(0), N_ALL);
             let mut worst = Self::of_homes(layout, &all, all.len() / 2 + 1, up)?;
             for partition in layout.partitions() {
@@ -37,8 +38,8 @@ impl FailureTolerance {
             }
             Some(worst)
         };
-        let old = worst(&|partition, n| layout.old_homes(partition, n).collect());
-        let new = worst(&|partition, n| layout.new_homes(partition, n).to_vec());
+        let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
+        let new = worst(1, &|partition, n| layout.new_homes(partition, n).to_vec());
         [old.zip(new).map(|(old, new)| old.and(new)), new]
     }
 

@@ -1,11 +1,10 @@
-//! Shows, previews and changes the members of the cluster (docs/members.md).
+//! Shows, previews and changes the members of the cluster and the copies of buckets (docs/members.md).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use holdfast_core::bucket::BucketSettings;
 use holdfast_core::ids::NodeId;
 use holdfast_core::layout::LayoutChange;
 use holdfast_node::random::random_bytes;
@@ -19,8 +18,8 @@ use super::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, No
 use super::{App, By, RestState};
 use crate::health::{ChangePhase, ChangeProgress};
 use crate::layout_change::{
-    ChangePreview, ChangeRequest, PlannedChange, explain_refusal, largest_n, partition_counts, role_name,
-    settings_text, stamp_text,
+    ChangePreview, ChangeRequest, PlannedChange, explain_refusal, largest_n, named_buckets, partition_counts,
+    role_name, settings_text, stamp_text,
 };
 use crate::problem::{ApiResult, Problem};
 
@@ -36,6 +35,8 @@ pub(super) struct LayoutStatus {
     epoch: u64,
     /// Sorted by name
     members: Vec<MemberShare>,
+    /// Sorted by name
+    buckets: Vec<BucketCopies>,
     progress: ChangeProgress,
     /// What each member moves at most. 0: no limit
     move_bytes_per_s: u64,
@@ -63,8 +64,17 @@ struct MemberShare {
     share_before: f64,
     /// Whether it has done its part of the last change. Null if it has not reported
     done: Option<bool>,
-    /// What it must still send. Null in the phase `filling`, and if it has not reported
+    /// What it must still send. Null while only records are copied, and if it has not reported
     bytes_left: Option<u64>,
+}
+
+/// A bucket and its number of copies
+#[derive(Serialize, ToSchema)]
+struct BucketCopies {
+    name: String,
+    copies: u8,
+    /// Differs from `copies` in the phase `filling`
+    copies_before: u8,
 }
 
 /// A change that would be accepted now
@@ -101,7 +111,17 @@ pub(super) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
             break seen;
         }
     };
-    let counts = partition_counts(&layout, largest_n(&bucket_settings(&app)));
+    let registry = app.backend.client.registry();
+    let buckets = named_buckets(&registry);
+    let counts = partition_counts(&layout, largest_n(&layout, &buckets));
+    let buckets = buckets.into_iter().map(|(name, row)| {
+        let [copies_before, copies] = layout.n_of(row.copies());
+        BucketCopies {
+            name: name.to_owned(),
+            copies,
+            copies_before,
+        }
+    });
     let members = view.members.into_iter().filter_map(|member| {
         let [share_before, share] = counts
             .get(&member.id)?
@@ -118,7 +138,9 @@ pub(super) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
             share,
             share_before,
             done: moves.map(|moves| moves.is_done),
-            bytes_left: moves.filter(|_| !layout.is_joint()).map(|moves| moves.left),
+            bytes_left: moves
+                .filter(|_| !layout.is_joint() || layout.sends_chunks_first())
+                .map(|moves| moves.left_bytes),
         })
     });
     let mut members: Vec<_> = members.collect();
@@ -128,6 +150,7 @@ pub(super) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
         stamp: stamp_text(layout.stamp()),
         epoch: layout.epoch(),
         members,
+        buckets: buckets.collect(),
         progress: health.change,
         move_bytes_per_s: layout.settings().move_bytes_per_s,
         replace_after_s: layout.settings().replace_after_ms / 1_000,
@@ -135,7 +158,7 @@ pub(super) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
     }))
 }
 
-/// Preview a change of the members
+/// Preview a change of the members or of a bucket's copies
 ///
 /// Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or
 /// the root key.
@@ -159,7 +182,7 @@ pub(super) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
     }))
 }
 
-/// Change the members
+/// Change the members or a bucket's copies
 ///
 /// Takes the `change` of a preview, and returns when the members have chosen the new layout. The
 /// data move afterwards. Needs the admin token or the root key.
@@ -196,18 +219,27 @@ pub(super) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<
 async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
     let node = app.backend.require_node("layout")?;
     let (before, up) = (node.layout(), members_up(app));
-    let change = request.resolve(&before, &up, u16::from_le_bytes(random_bytes()))?;
+    let registry = app.backend.client.registry();
+    let buckets = named_buckets(&registry);
+    let change = request.resolve(&before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
     let next = node
         .preview(&change)
         .map_err(|refusal| explain_refusal(&refusal, &before))?;
+    let mut bucket_bytes = BTreeMap::new();
+    for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
+        // A bucket that cannot be counted must not prevent the change that mends it.
+        let count = app.backend.client.count(bucket.settings).await;
+        bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
+    }
     app.watch.state().ask_for_sizes();
     let (_, health) = app.watch.state().current_health().await;
     let preview = PlannedChange {
         before: &before,
         change: &change,
         next: &next,
-        buckets: &bucket_settings(app),
-        quorums: &app.backend.client.registry().quorums(&before),
+        buckets: &buckets,
+        bucket_bytes: &bucket_bytes,
+        quorums: &registry.quorums(&before),
         up: &up,
         members: &health.members,
         is_moving: health.change.phase == ChangePhase::Moving,
@@ -225,14 +257,5 @@ fn members_up(app: &RestState) -> BTreeSet<NodeId> {
         .iter()
         .filter(|member| member.up)
         .map(|member| member.id)
-        .collect()
-}
-
-fn bucket_settings(app: &RestState) -> Vec<BucketSettings> {
-    app.backend
-        .client
-        .registry()
-        .buckets()
-        .map(|bucket| bucket.settings)
         .collect()
 }

@@ -61,9 +61,9 @@ groups! {
     NoSuchUpload {
         404 "The bucket does not exist, or there is no open upload with this id",
     }
-    /// The member does not exist.
+    /// The member or bucket of a change does not exist.
     NoSuchMember {
-        404 "The member does not exist",
+        404 "The member or the bucket does not exist",
     }
     /// The part of the grant no longer exists.
     NoSuchPart {

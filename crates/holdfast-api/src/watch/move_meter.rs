@@ -52,6 +52,7 @@ impl MoveMeter {
             stamp,
             is_done,
             left,
+            left_bytes: stats.bytes_left,
             total,
             left_s: left_ms.filter(|_| left > 0).map(|ms| ms.div_ceil(1_000) as u64),
             idle_s,

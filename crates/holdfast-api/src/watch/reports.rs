@@ -15,6 +15,7 @@ use super::move_meter::MoveMeter;
 use super::stats::most_owed;
 use crate::clock::now_ms;
 use crate::health::{ClusterHealth, HealthSummary, MemberReport, VERSION};
+use crate::layout_change::named_buckets;
 use crate::serve::CertificateValidity;
 use crate::server::{ClusterView, MemberStatus, NodeControl};
 
@@ -79,14 +80,10 @@ impl WatchState {
             }
         }
         let registry = self.backend.client.registry();
-        let buckets: Vec<_> = registry
-            .buckets()
-            .map(|bucket| (bucket.name.as_str(), bucket.settings))
-            .collect();
         ClusterHealth {
             view,
             layout: &node.layout(),
-            buckets: &buckets,
+            buckets: &named_buckets(&registry),
             reports: &reports,
             repair: &node.repair_report(),
             now_ms: now_ms(),

@@ -1,4 +1,4 @@
-// The members and their shares. Changes are staged here, previewed by the node, and applied together.
+// The members, their shares, and the copies of buckets. Changes are staged here, previewed by the node, and applied together.
 
 import { get, send } from "../api.js";
 import { command, confirm, field, h, put, s, state, table } from "../dom.js";
@@ -8,8 +8,8 @@ import { problemSheet, say } from "../notice.js";
 
 export async function show(main, { signal }) {
   const read = () => get("/v1/layout/status", {}, signal);
-  const [progress, list, plan] = [0, 1, 2].map(() => h("section", { class: "sheet" }));
-  const staged = new Map();
+  const [progress, list, buckets, plan] = ["section", "section", "details", "section"].map((tag) => h(tag, { class: "sheet" }));
+  const [staged, copies] = [new Map(), new Map()];
   let now = await read();
   let [drawn, turn] = ["", 0];
 
@@ -19,12 +19,24 @@ export async function show(main, { signal }) {
       stuck && h("p", {}, stuck.replaceAll("`", "")), h("p", { class: "dim" }, now.settings));
     cancel.hidden = phase !== "filling";
     // Drawing the table again would close an open menu.
-    const key = now.stamp + now.members.map((one) => one.up);
+    const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
     put(list, members("Members", now.members, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]),
       h("p", { class: "dim" }, "A new node joins with a token, and appears here as a spare."), command("holdfast cluster token"));
-    if (staged.size) stage();
+    put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
+    if (staged.size || copies.size) stage();
+  }
+
+  function bucket({ name, copies: n, copies_before }) {
+    return [name, copies_before === n ? n : `${copies_before} → ${n}`, h("input", {
+      type: "number", min: 1, max: 254, value: copies.get(name) ?? n, "aria-label": `Copies of ${name}`,
+      on: { change: ({ target }) => {
+        if (target.value && +target.value !== n) copies.set(name, +target.value);
+        else copies.delete(name);
+        stage();
+      } },
+    })];
   }
 
   function menu({ id, name, role, up, zone, capacity_bytes }) {
@@ -52,12 +64,18 @@ export async function show(main, { signal }) {
     } } }, choices.map(([title], at) => h("option", { selected: at === kept }, title))), more];
   }
 
-  async function stage(wanted) {
-    const own = ++turn;
-    if (!wanted) for (const { id } of now.members) {
+  function stagedChange() {
+    let wanted;
+    for (const { id } of now.members) {
       const [, verb, what] = staged.get(id) || [];
       if (verb) ((wanted ??= {})[verb] ??= []).push(what);
     }
+    for (const { name } of now.buckets) if (copies.has(name)) ((wanted ??= {}).copies ??= {})[name] = copies.get(name);
+    return wanted;
+  }
+
+  async function stage(wanted = stagedChange()) {
+    const own = ++turn;
     put(plan).hidden = !wanted;
     const shown = wanted && await send("POST", "/v1/layout/preview", wanted).then(previewed, problemSheet);
     if (own === turn) put(plan, h("h2", {}, "Preview"), shown);
@@ -69,6 +87,7 @@ export async function show(main, { signal }) {
         await send("POST", "/v1/layout/apply", change);
         say("The change has begun.");
         staged.clear();
+        copies.clear();
         drawn = "";
         stage();
         refresh();
@@ -90,7 +109,7 @@ export async function show(main, { signal }) {
   const refresh = () => read().then((status) => { now = status; draw(); }, () => {});
   const told = h("div", { class: "stack" });
   const cancel = h("button", { on: { click: () => stage({ cancel: true }) } }, "Cancel the change…");
-  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, plan);
+  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, buckets, plan);
   stage();
   draw();
   on("view", refresh, signal);

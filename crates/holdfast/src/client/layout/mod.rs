@@ -1,4 +1,4 @@
-//! The commands that change the members: each shows a preview, asks, applies, and waits.
+//! The commands that change the layout: each shows a preview, asks, applies, and waits.
 
 mod output;
 mod wait;
@@ -8,6 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::byte_size::ByteSize;
+use crate::client::bucket::bucket_name;
 use crate::client::confirm::confirm;
 use crate::client::connection::RestArgs;
 use crate::client::print::Printer;
@@ -76,6 +77,17 @@ pub enum LayoutCommand {
         /// A member's share is proportional to this, for example 4TB
         #[arg(long, value_name = "SIZE")]
         capacity: Option<ByteSize>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Change how many copies a bucket keeps of each object
+    Copies {
+        /// The bucket, as BUCKET or hf://BUCKET
+        #[arg(value_parser = bucket_name)]
+        bucket: String,
+        /// Reads and writes will need the majority of them
+        #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=254))]
+        copies: u8,
         #[command(flatten)]
         how: ChangeArgs,
     },
@@ -169,6 +181,7 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             let set = |name: &String| json!({ "member": name, "zone": zone, "capacity_bytes": bytes });
             (json!({ "set": names.iter().map(set).collect::<Vec<_>>() }), how)
         }
+        LayoutCommand::Copies { bucket, copies, how } => (json!({ "copies": { bucket: copies } }), how),
         LayoutCommand::Cancel { how } => (json!({ "cancel": true }), how),
         LayoutCommand::Tune {
             throttle,
@@ -246,7 +259,8 @@ async fn change(request: &Value, how: &ChangeArgs, json: bool) -> Result<(), Fai
         .iter()
         .filter(|member| member["edited"] == true)
         .collect();
-    if edited.is_empty() {
+    let buckets = list(&previewed["preview"], "buckets");
+    if edited.is_empty() && buckets.is_empty() {
         out.line("Done.", || applied)?;
     } else if request["cancel"] == true {
         // Surplus copies go only when all homes are up, and a dead home is the usual reason to cancel.
@@ -261,19 +275,29 @@ async fn change(request: &Value, how: &ChangeArgs, json: bool) -> Result<(), Fai
         )?;
     } else {
         let status = wait::until_moved(&how.rest, &before, number(&applied, "epoch"), json).await?;
-        if !edited.iter().all(|wanted| is_as_wanted(wanted, &status)) {
+        if !edited.iter().all(|wanted| is_as_wanted(wanted, &status))
+            || !buckets.iter().all(|wanted| has_its_copies(wanted, &status))
+        {
             let failure = Failure::new("the change was cancelled or overruled", "see `holdfast cluster layout`");
             return Err(failure.changes(Changes::Partial("a later change holds".to_owned())));
         }
         let is_absent = |member: &Value| member["role"] == "serving" && member["up"] != true;
         let sentence = if list(&status, "members").iter().any(is_absent) {
             "Done on the members that are up. The others catch up when they return."
+        } else if edited.is_empty() {
+            "Done. The bucket has its new number of copies."
         } else {
             "Done. All data have moved."
         };
         out.line(sentence, || status)?;
     }
     out.finish()
+}
+
+fn has_its_copies(wanted: &Value, status: &Value) -> bool {
+    list(status, "buckets")
+        .iter()
+        .any(|bucket| bucket["name"] == wanted["name"] && bucket["copies"] == wanted["copies"])
 }
 
 fn is_as_wanted(wanted: &Value, status: &Value) -> bool {

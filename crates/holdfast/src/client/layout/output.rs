@@ -26,7 +26,8 @@ pub fn progress_lines(progress: &Value) -> Vec<String> {
 
 pub fn preview_text(preview: &Value) -> String {
     let mut lines = Vec::new();
-    if list(preview, "members").iter().any(|member| member["edited"] == true) {
+    let edits_member = list(preview, "members").iter().any(|member| member["edited"] == true);
+    if edits_member || !list(preview, "buckets").is_empty() {
         let sizes = |member: &Value| {
             ["sends_bytes", "receives_bytes", "free_bytes"]
                 .map(|field| size_cell(member, field))

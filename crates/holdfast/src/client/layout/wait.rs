@@ -59,16 +59,7 @@ async fn poll(
             Ok(status) => {
                 let (progress, lines) = (&status["progress"], progress_lines(&status["progress"]));
                 heard_at = Instant::now();
-                // The records get the first tenth of the bar.
-                let percent = number(progress, "percent") as f64;
-                board.show(
-                    if progress["phase"] == "filling" {
-                        percent / 10.0
-                    } else {
-                        10.0 + percent * 0.9
-                    },
-                    &lines,
-                );
+                board.show(bar_percent(&status), &lines);
                 if !stderr().is_terminal() && (progress["phase"] != phase || told_at.elapsed() >= TELL_EVERY) {
                     tell(&lines.join(" "), json);
                     (told_at, phase) = (heard_at, progress["phase"].clone());
@@ -81,6 +72,19 @@ async fn poll(
             }
         }
         sleep(ASK_EVERY).await;
+    }
+}
+
+/// Step 1 gets the first tenth of the bar, unless it moves the chunks as well.
+fn bar_percent(status: &Value) -> f64 {
+    let percent = number(&status["progress"], "percent") as f64;
+    let moves_chunks = list(status, "members")
+        .iter()
+        .any(|member| number(member, "bytes_left") > 0);
+    if status["progress"]["phase"] == "filling" && !moves_chunks {
+        percent / 10.0
+    } else {
+        10.0 + percent * 0.9
     }
 }
 
