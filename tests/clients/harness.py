@@ -142,7 +142,7 @@ def assert_same_tree(left, right):
     assert not differing, f"contents differ: {differing[:5]}"
 
 
-def s3_client(endpoint=None, **config):
+def s3_client(endpoint=None, key=(ACCESS_KEY, SECRET_KEY), **config):
     """A boto3 client for one node. Failures show at once: no retries unless a test asks for them."""
     import boto3
     from botocore.config import Config
@@ -159,8 +159,8 @@ def s3_client(endpoint=None, **config):
     return boto3.client(
         "s3",
         endpoint_url=endpoint or S3_ENDPOINTS[0],
-        aws_access_key_id=ACCESS_KEY,
-        aws_secret_access_key=SECRET_KEY,
+        aws_access_key_id=key[0],
+        aws_secret_access_key=key[1],
         region_name=REGION,
         verify=CA_FILE or None,
         config=Config(**settings),

@@ -13,21 +13,21 @@ from urllib.parse import urlsplit
 
 import nodes
 from harness import CA_FILE, S3_ENDPOINTS, WORK, check
-from s3_wire import Client, b64, checksum
+from s3_wire import CUSTOMER_KEY, Client
 
 # Each of these asks for a feature that Holdfast lacks, as headers or as fields of a form.
 MISSING_FEATURES = [
-    {"x-amz-server-side-encryption": "AES256"},
-    {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": "mine"},
-    {
-        "x-amz-server-side-encryption-customer-algorithm": "AES256",
-        "x-amz-server-side-encryption-customer-key": b64(bytes(32)),
-        "x-amz-server-side-encryption-customer-key-md5": checksum("MD5", bytes(32)),
-    },
+    {"x-amz-server-side-encryption": "aws:kms:dsse"},
     {"x-amz-object-lock-legal-hold": "ON"},
     {"x-amz-object-lock-mode": "COMPLIANCE", "x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"},
-    {"x-amz-tagging": "a=b"},
     {"x-amz-storage-class": "GLACIER"},
+]
+# What a write asks for, what a read must send, and a header by which the answer shows the effect.
+KEPT_FEATURES = [
+    ({"x-amz-server-side-encryption": "AES256"}, {}, ("x-amz-server-side-encryption", "AES256")),
+    ({"x-amz-server-side-encryption": "aws:kms"}, {}, ("x-amz-server-side-encryption", "aws:kms")),
+    (CUSTOMER_KEY, CUSTOMER_KEY, ("x-amz-server-side-encryption-customer-algorithm", "AES256")),
+    ({"x-amz-tagging": "a=b"}, {}, ("x-amz-tagging-count", "1")),
 ]
 
 

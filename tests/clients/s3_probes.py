@@ -4,11 +4,12 @@ An input is a header (`range`), a query parameter (`?prefix`) or an XML element 
 The objects and uploads that the probes name are those of `Scene` in test_s3_model.py.
 """
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
 import botocore.session
-from s3_wire import DIGESTS, checksum, checksum_header, etag
+from s3_wire import CUSTOMER_KEY, DIGESTS, b64, checksum, checksum_header, etag
 
 Inputs = Mapping[str, str]
 MODEL = botocore.session.get_session().get_service_model("s3")
@@ -22,6 +23,8 @@ WITH_ACLS = {"x-amz-object-ownership": "ObjectWriter"}
 GRANT, GROUPS = "/AccessControlPolicy/AccessControlList/Grant", "http://acs.amazonaws.com/groups"
 ACL = {f"{GRANT}/Grantee/URI": f"{GROUPS}/s3/LogDelivery", f"{GRANT}/Permission": "READ"}
 CORS_RULE, WEBSITE = "/CORSConfiguration/CORSRule", "/WebsiteConfiguration"
+TAG, LIFECYCLE_RULE, SSE = "/Tagging/TagSet/Tag", "/LifecycleConfiguration/Rule", "x-amz-server-side-encryption"
+CIPHER_RULE = "/ServerSideEncryptionConfiguration/Rule"
 
 # What an operation needs to succeed, beside the inputs that the model requires.
 BASE_INPUTS: dict[str, Inputs] = {
@@ -37,6 +40,12 @@ BASE_INPUTS: dict[str, Inputs] = {
     "PutBucketAcl": ACL,
     "PutObjectAcl": ACL,
     "PutBucketOwnershipControls": {"/OwnershipControls/Rule/ObjectOwnership": "ObjectWriter"},
+    **dict.fromkeys(("PutBucketTagging", "PutObjectTagging"), {f"{TAG}/Key": "k", f"{TAG}/Value": "v"}),
+    "PutBucketLifecycleConfiguration": {f"{LIFECYCLE_RULE}/Status": "Enabled", f"{LIFECYCLE_RULE}/Filter": "", f"{LIFECYCLE_RULE}/Expiration/Days": "9"},
+    "PutBucketEncryption": {f"{CIPHER_RULE}/ApplyServerSideEncryptionByDefault/SSEAlgorithm": "AES256"},
+    "PutBucketNotificationConfiguration": {"/NotificationConfiguration": ""},
+    "PutBucketLogging": {"/BucketLoggingStatus": ""},
+    "PutBucketRequestPayment": {"/RequestPaymentConfiguration/Payer": "BucketOwner"},
     "ListDirectoryBuckets": {"?max-directory-buckets": "1"},
 }
 # Values for the inputs whose type does not say what is valid. `Scene` fills in the braces.
@@ -193,9 +202,54 @@ PROBES |= {
     f"{GRANT}/Grantee/EmailAddress": [Probe("a@b", "UnresolvableGrant", {f"{GRANT}/Grantee/URI": OMITTED})],
     **dict.fromkeys(("/AccessControlPolicy/Owner/ID", "x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"), [Probe("other", r"\A403")]),
 }
-# These show that an element is stored. test_web.py shows what it does.
+# test_encryption.py and test_tags.py show more of what these do.
+_kms, _source_key = {SSE: "aws:kms"}, {name.replace("x-amz-", "x-amz-copy-source-"): value for name, value in CUSTOMER_KEY.items()}
+PROBES |= {
+    SSE: [Probe(value, f"\n{SSE}: {value}\n") if value in ("AES256", "aws:kms") else Probe(value, r"\A(400|501)")
+          for value in MODEL.shape_for("ServerSideEncryption").enum],
+    f"{SSE}-aws-kms-key-id": [Probe("probe", "kms-key-id: probe", _kms)],
+    f"{SSE}-context": [Probe(b64(b"{}"), f"{SSE}-context: e30=", _kms)],
+    **{f"{name}x-amz-tagging": [Probe("1", "<Key>1</Key><Value", given), Probe("", without("<Key>1<"), given, "1")]
+       for name, given in {"": {}, "CopyObject ": {"x-amz-tagging-directive": "REPLACE"}}.items()},
+    "x-amz-tagging-directive": [Probe("COPY", "<Value>source<", instead_of="REPLACE"), Probe("REPLACE", without("<Value>source<"))],
+}
+for _name, _value in CUSTOMER_KEY.items():
+    _others = {name: value for name, value in CUSTOMER_KEY.items() if name != _name}
+    PROBES[_name] = [Probe(_value, r"\A200", _others)]
+    PROBES |= dict.fromkeys((f"{reader} {_name}" for reader in ("GetObject", "HeadObject", "GetObjectAttributes")), [Probe(_value, r"\A200", _others, key="source-locked")])
+    for _step in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload", "ListParts"):
+        PROBES[f"{_step} {_name}"] = [Probe(_value, "not encrypted by a customer", _others)]
+for _name, _value in _source_key.items():
+    _others = {name: value for name, value in _source_key.items() if name != _name}
+    PROBES[_name] = [Probe(_value, r"\A200", _others | {"x-amz-copy-source": "model/source-locked"})]
+for _name in ("ObjectTagging", *(f"Bucket{kind}" for kind in ("Tagging", "LifecycleConfiguration", "Encryption", "NotificationConfiguration", "Logging", "RequestPayment"))):
+    PROBES[f"Put{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
+_default, _filter, _created = f"{CIPHER_RULE}/ApplyServerSideEncryptionByDefault", f"{LIFECYCLE_RULE}/Filter", "/CreateBucketConfiguration/Tags/Tag"
+PROBES[f"{_default}/SSEAlgorithm"] = [probe._replace(shows=f"<SSEAlgorithm>{probe.value}<", instead_of="other") if SSE in probe.shows else probe for probe in PROBES[SSE]]
+PROBES[f"{LIFECYCLE_RULE}/Status"] = [Probe(value, f"<Status>{value}<", instead_of="other") for value in ("Enabled", "Disabled")]
+_events = [name for name in MODEL.shape_for("Event").enum if name.split(":")[1] in ("ObjectCreated", "ObjectRemoved", "ObjectTagging", "ObjectAcl", "LifecycleExpiration")]
+_rules = []
+for _target in ("Queue", "Topic", "CloudFunction"):
+    _parent = f"/NotificationConfiguration/{_target}Configuration"
+    _given, _key = {f"{_parent}/{_target}": "arn:aws:sqs:::probe", f"{_parent}/Event": _events[0]}, f"{_parent}/Filter/S3Key/FilterRule"
+    PROBES[f"{_parent}/Event"] = [Probe(name, re.escape(f"<Event>{name}<"), _given, "other") if name in _events else Probe(name, r"\A400", _given)
+                                  for name in MODEL.shape_for("Event").enum]
+    PROBES[f"{_key}/Name"] = [Probe(name, f"<Name>{name}<", _given | {f"{_key}/Value": "b"}) for name in ("prefix", "suffix")]
+    _rules += [(_parent, _given, f"Id=a {_target}=arn:aws:sns:eu:1:probe"), (_key, _given | {f"{_key}/Name": "prefix"}, "Value=a")]
+_rules += [(tag, {f"{tag}/Key": "k", f"{tag}/Value": "v"}, "Key=a Value=a") for tag in (TAG, _created, f"{_filter}/Tag", f"{_filter}/And/Tag")]
+_rules += [(parent, {}, "Prefix=a ObjectSizeGreaterThan=7 ObjectSizeLessThan=7") for parent in (_filter, f"{_filter}/And")]
+_noncurrent = f"{LIFECYCLE_RULE}/NoncurrentVersionExpiration"
+# These show that an element is stored. The script of its feature shows what it does.
 _rule, _all = f"{WEBSITE}/RoutingRules/RoutingRule", f"{WEBSITE}/RedirectAllRequestsTo"
 for _parent, _given, _elements in (
+    *_rules,
+    (LIFECYCLE_RULE, {}, "ID=a Expiration/Days=7 AbortIncompleteMultipartUpload/DaysAfterInitiation=7 NoncurrentVersionExpiration/NoncurrentDays=7"),
+    (LIFECYCLE_RULE, {_filter: OMITTED}, "Prefix=a"),
+    (_noncurrent, {f"{_noncurrent}/NoncurrentDays": "1"}, "NewerNoncurrentVersions=7"),
+    (f"{LIFECYCLE_RULE}/Expiration", {f"{LIFECYCLE_RULE}/Expiration/Days": OMITTED},
+     "Date=2099-01-01T00:00:00Z ExpiredObjectDeleteMarker=true ExpiredObjectDeleteMarker=false"),
+    (CIPHER_RULE, {}, "BucketKeyEnabled=true BucketKeyEnabled=false BlockedEncryptionTypes/EncryptionType=NONE BlockedEncryptionTypes/EncryptionType=SSE-C"),
+    (_default, {f"{_default}/SSEAlgorithm": "aws:kms"}, "KMSMasterKeyID=probe"),
     (CORS_RULE, {}, "ID=a AllowedOrigin=a AllowedMethod=PUT AllowedHeader=a ExposeHeader=a MaxAgeSeconds=7"),
     (WEBSITE, {}, "IndexDocument/Suffix=a ErrorDocument/Key=a"),
     (_all, {f"{WEBSITE}/IndexDocument/Suffix": OMITTED, f"{_all}/HostName": "b"}, "HostName=a Protocol=http Protocol=https"),

@@ -49,6 +49,13 @@ def checksum_header(algorithm: str) -> str:
     return f"x-amz-checksum-{algorithm.lower()}"
 
 
+CUSTOMER_KEY = {
+    "x-amz-server-side-encryption-customer-algorithm": "AES256",
+    "x-amz-server-side-encryption-customer-key": b64(bytes(32)),
+    "x-amz-server-side-encryption-customer-key-md5": checksum("MD5", bytes(32)),
+}
+
+
 def sha256(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
@@ -181,14 +188,15 @@ class Client:
         """Begins a multipart upload, and returns the query that names it."""
         return "uploadId=" + self.ask("POST", "uploads", headers).expect("200").texts("UploadId")[0]
 
-    def upload_parts(self, upload: str, parts: list[bytes], algorithm: str = "") -> bytes:
+    def upload_parts(self, upload: str, parts: list[bytes], algorithm: str = "", key: Headers = {}) -> bytes:
         """Uploads parts, and returns the document that completes the upload with them."""
         document = ""
         for number, part in enumerate(parts, 1):
             value = algorithm and checksum(algorithm, part)
             headers = {checksum_header(algorithm): value} if algorithm else {}
-            response = self.ask("PUT", f"{upload}&partNumber={number}", headers, part).expect("200")
+            response = self.ask("PUT", f"{upload}&partNumber={number}", {**headers, **key}, part).expect("200")
             assert headers.items() <= response.headers.items(), response.headers
+            assert response.headers["etag"] == etag(part) or any("encryption" in name for name in response.headers)
             element = algorithm and f"<Checksum{algorithm}>{value}</Checksum{algorithm}>"
-            document += f"<Part><PartNumber>{number}</PartNumber><ETag>{etag(part)}</ETag>{element}</Part>"
+            document += f"<Part><PartNumber>{number}</PartNumber><ETag>{response.headers['etag']}</ETag>{element}</Part>"
         return f"<CompleteMultipartUpload>{document}</CompleteMultipartUpload>".encode()

@@ -443,7 +443,7 @@ def refusals():
         assert error_of(s3.delete_bucket, Bucket=BUCKET) == ("BucketNotEmpty", 409)
         assert error_of(s3.abort_multipart_upload, Bucket=BUCKET, Key="no", UploadId="no-such-upload") == ("NoSuchUpload", 404)
 
-    with check("features not there yet read as never configured"):
+    with check("features that are not set read as never configured"):
         absent = {
             "get_bucket_policy": "NoSuchBucketPolicy",
             "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
@@ -490,29 +490,10 @@ def refusals():
         assert not wrong, "; ".join(wrong)
 
     with check("setting a feature that is not there is refused, never ignored"):
-        rule = {"Rules": [{"ID": "x", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 1}}]}
-        attempts = {
-            "versioning": lambda: s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"}),
-            "lifecycle": lambda: s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration=rule),
-            "encryption": lambda: s3.put_bucket_encryption(Bucket=BUCKET, ServerSideEncryptionConfiguration={"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}),
-            "tagging": lambda: s3.put_bucket_tagging(Bucket=BUCKET, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}),
-            "object tagging": lambda: s3.put_object_tagging(Bucket=BUCKET, Key="to", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}),
-            "encryption key": lambda: s3.put_object(Bucket=BUCKET, Key="sse", Body=b"", SSECustomerAlgorithm="AES256", SSECustomerKey="0" * 32),
-            "object lock": lambda: s3.put_object(Bucket=BUCKET, Key="lock", Body=b"", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=datetime(2030, 1, 1, tzinfo=timezone.utc)),
-        }
-        wrong = []
-        for what, attempt in attempts.items():
-            try:
-                answered = error_of(attempt)
-            except AssertionError:
-                answered = "success"
-            except Exception as error:  # refused by the client itself, for instance for lack of TLS
-                answered = ("NotImplemented", 501) if "SSL" in str(error) else str(error)
-            if answered != ("NotImplemented", 501):
-                wrong.append(f"{what}: {answered}")
-        assert not wrong, "; ".join(wrong)
-        for key in ("sse", "lock"):
-            assert error_of(s3.head_object, Bucket=BUCKET, Key=key)[1] == 404, f"{key} was stored although refused"
+        assert error_of(s3.put_bucket_versioning, Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"}) == ("NotImplemented", 501)
+        lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": datetime(2030, 1, 1, tzinfo=timezone.utc)}
+        assert error_of(s3.put_object, Bucket=BUCKET, Key="lock", Body=b"", **lock) == ("NotImplemented", 501)
+        assert error_of(s3.head_object, Bucket=BUCKET, Key="lock")[1] == 404, "it was stored although refused"
 
     with check("conditions hold as the SDK writes them, and its retry is told the first success"):
         target = {"Bucket": BUCKET, "Key": "cond"}

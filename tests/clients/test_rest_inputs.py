@@ -17,6 +17,7 @@ from harness import ADMIN_TOKEN, MIB, REST_ENDPOINTS, check, md5
 from oidc_provider import Provider
 from orphans import make_orphans
 from probes import Probes, assert_waits_for_three, fresh
+from receiver import Receiver
 from s3_probes import POLICY
 
 Json = dict[str, Any]
@@ -457,6 +458,41 @@ def _(op: str, name: str) -> None:
 def _(op: str, name: str) -> None:
     assert [call(op, name=one).status_code for one in ("probed", "none")] == [200, 404]
     assert '"probed"' not in call(op.replace("delete", "list") + "s").text
+
+
+RECEIVER = Receiver()
+
+
+@probe("set_webhook", "name .url .token .ca")
+def _(op: str, name: str) -> None:
+    webhook = {"name": "probed", ".url": RECEIVER.url, ".token": "probed"}
+    if name == "name":
+        ok(op, webhook)
+    assert call(op, webhook | {name: "no good"}).status_code == 400
+
+
+@probe("test_webhook", "name")
+def _(op: str, name: str) -> None:
+    assert [call(op, name=one).status_code for one in ("probed", "none")] == [200, 404]
+    assert RECEIVER.authorizations == {"Bearer probed"}
+
+
+@probe("create_encryption_key", "name")
+def _(op: str, name: str) -> None:
+    assert ok(op, name="probed")["names"] == ["probed"]
+
+
+@probe("delete_webhook delete_encryption_key", "name")
+def _(op: str, name: str) -> None:
+    assert [call(op, name=one).status_code for one in ("probed", "none")] == [200, 404]
+    assert '"probed"' not in call(op.replace("delete", "list") + "s").text
+
+
+@probe("preview_expirations", ".configuration .after")
+def _(op: str, name: str) -> None:
+    rules = {".configuration": [{"Status": "Enabled", "Prefix": "list/", "Expiration": {"Days": 1}}]}
+    keys = [[one["key"] for one in ok(op, given)["soonest"]] for given in ({}, rules, rules | {".after": "list/a"})]
+    assert keys == [[], ["list/a", "list/b/c"], ["list/b/c"]]
 
 
 probe.check_complete()

@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, unquote
 
 import harness
 from harness import ACCESS_KEY, MIB, SECRET_KEY, random_bytes
-from s3_cases import MISSING_FEATURES, cases
+from s3_cases import KEPT_FEATURES, MISSING_FEATURES, cases
 from s3_wire import DIGESTS, Client, Response, Signer, b64, checksum, checksum_header, etag
 
 Fields = Mapping[str, str]
@@ -182,10 +182,16 @@ def _(s3: Client, version: int) -> None:
     assert {name: found.get(name.lower()) for name in kept} == kept, found
 
 
+@cases("a form asks for encryption and tags as headers do", both_versions(KEPT_FEATURES))
+def _(s3: Client, version: int, fields: Fields, key: Fields, shown: tuple[str, str]) -> None:
+    submit(s3, sign(s3, fields, version=version))
+    read = s3.ask("GET", "", key).expect("200")
+    assert read.body == DATA and shown in read.headers.items(), read.headers
+
+
 @cases("a field that cannot be kept refuses the form", both_versions([
     *((fields, "501 NotImplemented") for fields in [
         *MISSING_FEATURES,
-        {"tagging": "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
         {"If-None-Match": "*"},
     ]),
     ({"acl": "public-read"}, "400 AccessControlListNotSupported"),

@@ -13,16 +13,20 @@ from itertools import zip_longest
 from urllib.parse import quote, urlencode
 
 import harness
+from halves import holdfast
 from harness import MIB, S3_ENDPOINTS, check
 from probes import fresh
+from receiver import Receiver
 from s3_operations import ALL_INPUTS, EVERY_OPERATION, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
 from s3_probes import BODY, MODEL, PART, PROBES, WITH_ACLS, Inputs, Probe
-from s3_wire import DIGESTS, Client, Response, checksum
+from s3_wire import CUSTOMER_KEY, DIGESTS, Client, Response, checksum
 
 REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 # These operations take 2 s. Each request gets a bucket of its own, so that all can run side by side.
 SLOW = ("PutBucketCors", "PutBucketWebsite", "PutBucketPolicy", "PutPublicAccessBlock")
 SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
+SLOW += ("PutBucketTagging", "PutBucketLifecycleConfiguration", "PutBucketEncryption", "PutBucketNotificationConfiguration")
+CONFIGURATIONS = ("acl", "ownershipControls", "cors", "website", "tagging", "lifecycle", "encryption", "notification")
 # What differs between two runs of one request, and the mere echo of a marker.
 VOLATILE = re.compile(
     r"\n(date|content-length|last-modified|x-amz-request-id|holdfast-[\w-]+): [^\n]*"
@@ -46,8 +50,9 @@ class Scene:
         upload = s3.create_upload({"x-amz-checksum-algorithm": "CRC32"})
         s3.ask("POST", upload, body=s3.upload_parts(upload, [bytes(5 * MIB), PART], "CRC32")).expect("200")
         s3.key = "source"
-        s3.put(b"source", {"x-amz-meta-of": "source"})
+        s3.put(b"source", {"x-amz-meta-of": "source", "x-amz-tagging": "of=source"})
         self.values = {"source_modified": s3.head()["last-modified"], "upload": "none"}
+        s3.put(b"locked", CUSTOMER_KEY, "source-locked")
         s3.key = "list/a b"
         s3.put(b"listed")
         s3.create_upload()
@@ -74,7 +79,7 @@ class Scene:
     def state(self) -> str:
         targets = ["/", "/model", "/model?uploads", "/model?policy", "/model?publicAccessBlock"]
         targets += ["/model/key?uploadId=" + self.values["upload"]]
-        targets += ["/model?acl", "/model/key?acl", "/model?cors", "/model?website"]
+        targets += ["/model/key?acl", "/model/key?tagging", *(f"/model?{query}" for query in CONFIGURATIONS)]
         responses = [self.s3.send_signed("GET", target) for target in targets]
         return "".join(map(transcript, [*responses, self.s3.ask("GET", "", {"x-amz-checksum-mode": "ENABLED"})]))
 
@@ -100,7 +105,7 @@ class Scene:
         s3 = Client(S3_ENDPOINTS[0], fresh())
         s3.ask("PUT", "", WITH_ACLS, key="").expect("200")
         responses = [self.send(operation, inputs, s3=s3), *(s3.ask("GET", query, key="") for query in ("policy", "publicAccessBlock"))]
-        responses += [s3.ask("GET", query, key="") for query in ("acl", "ownershipControls", "cors", "website")]
+        responses += [s3.ask("GET", query, key="") for query in CONFIGURATIONS]
         s3.ask("DELETE", key="").expect("204")
         return "".join(map(transcript, responses)).replace(s3.bucket, "model")
 
@@ -117,15 +122,16 @@ class Scene:
             return transcript(response)
         if operation.name == "CreateMultipartUpload":
             upload = "uploadId=" + response.texts("UploadId")[0]
-            parts = self.s3.upload_parts(upload, [BODY], inputs.get("x-amz-checksum-algorithm", ""))
+            key = {name: inputs[name] for name in CUSTOMER_KEY if name in inputs}
+            parts = self.s3.upload_parts(upload, [BODY], inputs.get("x-amz-checksum-algorithm", ""), key)
             self.s3.ask("POST", upload, body=parts).expect("200")
         state = self.state()
         if operation.name == "CreateBucket":
-            state += "".join(transcript(self.s3.send_signed("GET", f"/model-new?{query}")) for query in ("acl", "ownershipControls"))
+            state += "".join(transcript(self.s3.send_signed("GET", f"/model-new?{query}")) for query in ("acl", "ownershipControls", "tagging"))
             self.s3.send_signed("DELETE", "/model-new")
         elif operation.name == "DeleteBucket":
             self.s3.send_signed("PUT", "/model-empty")
-        elif operation.name == "PutObjectAcl" or not state.endswith("the old body\n"):
+        elif operation.name in ("PutObjectAcl", "PutObjectTagging") or not state.endswith("the old body\n"):
             self.restore_object()
         if "?uploadId" in operation.required:
             self.restore_upload()
@@ -172,6 +178,8 @@ def observe_slow_ahead() -> None:
 
 def faults_of_kept(operation: Operation, name: str, values: list[str]) -> Iterator[str]:
     probes = probes_of(operation, name)
+    if name == "?id" and "NoSuchConfiguration" in observe_once(operation, "key", ""):
+        return  # No configuration of this kind can be made, so every id is unknown.
     if not probes or (len(values) > 1 and not set(values) <= {probe.value for probe in probes}):
         yield f"{name} is kept, and lacks a probe for one of {values}"
     for probe in probes:
@@ -210,6 +218,8 @@ def faults(operation: Operation) -> Iterator[str]:
         scene.restore_upload()
 
 
+holdfast("encryption-key", "create", "probe")
+holdfast("webhook", "set", "probe", Receiver().url)
 scene = Scene()
 
 with check("the table names only operations of S3"):

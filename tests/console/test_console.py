@@ -22,13 +22,14 @@ from layout import layout  # noqa: E402
 from load import load  # noqa: E402
 from provider import provider  # noqa: E402
 from rights import rights  # noqa: E402
+from rules import rules  # noqa: E402
 from web import web  # noqa: E402
 
 URL = REST_ENDPOINTS[0]
 VICTIM = 2
 # The weight of everything the browser loads, and how long the first picture may take on loopback. Builders are busy: there
 # the time has some room; docs/console.md has what an idle machine takes.
-BYTES_MAX = 177 * 1024
+BYTES_MAX = 185 * 1024
 FIRST_PICTURE_MS_MAX = 100 if nodes.os.environ.get("HOLDFAST_IDLE") else 1500
 
 PAGES = {
@@ -165,7 +166,7 @@ def status(path, cookie, node=0, header=True, **headers):
 
 
 def weight(opened):
-    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than 177 KiB"):
+    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than 185 KiB"):
         with opened.page(URL) as page:
             sizes = {}
             page.on("response", lambda answer: sizes.update({answer.url: answer}) if "/console/" in answer.url else None)
@@ -651,6 +652,7 @@ with browser() as opened, load([node for node in range(len(REST_ENDPOINTS)) if n
     palette(opened)
     rights(opened)
     web(opened)
+    rules(opened)
     provider(opened)
 with browser() as opened:
     layout(opened)

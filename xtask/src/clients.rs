@@ -36,11 +36,13 @@ const OTHER_SIZES: &[(&str, u16)] = &[
 /// Scripts that wait for what takes hours with the usual settings, or fill what is large with them,
 /// and the settings of their nodes.
 const SETTINGS: &[(&str, &[&str])] = &[
+    ("events", &["unsafe_lifecycle_day_s=2"]),
     (
         "forget",
         &["message_life_ms=1000", "dead_wait_s=1", "commit_within_s=8"],
     ),
     ("health", &["message_life_ms=1000"]),
+    ("lifecycle", &["unsafe_lifecycle_day_s=4"]),
     ("lost_disk", &["message_life_ms=2000"]),
     ("node_keys", &["message_life_ms=1000"]),
     // 32 MiB for bodies: half of them for those that come in.
@@ -66,6 +68,9 @@ const LONGEST: &[&str] = &[
     "members",
     "joining",
     "copies",
+    "encryption",
+    "events",
+    "lifecycle",
     "forget",
     "kill9",
     "node_keys",

@@ -8,6 +8,7 @@
 //! - `health`: judges the cluster, for people, scripts and alerts
 //! - `layout_change`: previews a change of the members
 //! - `sts`: temporary keys, roles and OpenID Connect
+//! - `encryption`: keys and sealed blocks; `jobs`: lifecycle passes, and events for `webhooks`
 //! - [`ingest`]: receives the body of a write
 //! - [`server`]: what a node or a gateway tells about itself
 #![forbid(unsafe_code)]
@@ -19,9 +20,12 @@ mod clock;
 mod console;
 mod create_bucket_request;
 mod dots;
+mod encryption;
 pub mod grpc;
 mod health;
+mod http_client;
 pub mod ingest;
+mod jobs;
 mod key_signatures;
 mod layout_change;
 mod link_keys;
@@ -38,6 +42,8 @@ pub mod server;
 mod sts;
 mod tickets;
 mod watch;
+mod webhooks;
 mod wording;
 
 pub use admin_token::admin_key_id;
+pub use encryption::{MasterKey, MasterKeyError};

@@ -367,6 +367,13 @@ impl From<S3Error> for Problem {
                 message,
                 "correct the policy and send it again; nothing was changed",
             ),
+            ErrorCode::QuotaExceeded => Self::new(
+                code.status(),
+                "quota_exceeded",
+                message,
+                "see `holdfast bucket set BUCKET`",
+            ),
+            ErrorCode::ServiceUnavailable => Self::new(code.status(), "unavailable", message, "use another node"),
             ErrorCode::MetadataTooLarge => Self::bad_request(message, "send less metadata"),
             _ => Self::bad_request(message, "correct the request"),
         }

@@ -16,6 +16,8 @@ use holdfast_core::request::ReadFault;
 use holdfast_node::client::BodyReader;
 use http_body::{Body, Frame, SizeHint};
 
+use crate::encryption::blocks::BlockOpener;
+
 /// The bytes of an object, with their announced length.
 pub struct ResponseBody {
     first: Option<Bytes>,
@@ -37,12 +39,42 @@ impl std::fmt::Display for BodyInterrupted {
 
 impl std::error::Error for BodyInterrupted {}
 
+/// Reads a body, and opens it if it is sealed.
+struct PlainReader {
+    stored: BodyReader,
+    opener: Option<Box<BlockOpener>>,
+    sealed: Bytes,
+}
+
+impl PlainReader {
+    async fn next(&mut self) -> Option<Result<Bytes, ReadFault>> {
+        loop {
+            if let Some(plain) = self.opener.as_mut().and_then(|opener| opener.next(&mut self.sealed)) {
+                return Some(plain);
+            }
+            match self.stored.next().await? {
+                Ok(sealed) if self.opener.is_some() => self.sealed = sealed,
+                read => return Some(read),
+            }
+        }
+    }
+}
+
 impl ResponseBody {
     /// Waits for the first piece of a body of `length` bytes.
     ///
     /// # Errors
     /// When the first piece cannot be read, or the body is shorter than `length`.
-    pub(crate) async fn begin(mut reader: BodyReader, length: u64) -> Result<Self, ReadFault> {
+    pub(crate) async fn begin(
+        stored: BodyReader,
+        opener: Option<Box<BlockOpener>>,
+        length: u64,
+    ) -> Result<Self, ReadFault> {
+        let mut reader = PlainReader {
+            stored,
+            opener,
+            sealed: Bytes::new(),
+        };
         let first = match length {
             0 => Bytes::new(),
             _ => reader.next().await.ok_or(ReadFault::Damaged)??,

@@ -27,7 +27,7 @@ pub const CORS: &ConfigurationKind = &ConfigurationKind {
     put_action: "PutBucketCORS",
     delete_action: "PutBucketCORS",
     title: "CORS configuration",
-    missing: NoSuchCORSConfiguration,
+    missing: Some(NoSuchCORSConfiguration),
     root: "CORSConfiguration",
     json: JsonForm {
         flat_lists: &[
@@ -37,9 +37,10 @@ pub const CORS: &ConfigurationKind = &ConfigurationKind {
             ("AllowedHeaders", "AllowedHeader"),
             ("ExposeHeaders", "ExposeHeader"),
         ],
-        wrapped_lists: &[],
-        numbers: &["MaxAgeSeconds"],
+        literals: &["MaxAgeSeconds"],
+        ..JsonForm::PLAIN
     },
+    complete: |_| {},
     parser: |root| Ok(Arc::new(CorsRules::parse(root)?)),
 };
 

@@ -15,6 +15,9 @@ macro_rules! error_codes {
         impl ErrorCode {
             #[must_use]
             pub const fn name(self) -> &'static str {
+                if matches!(self, Self::KmsNotFound) {
+                    return "KMS.NotFoundException";
+                }
                 match self { $($(Self::$code => stringify!($code),)+)+ }
             }
 
@@ -33,12 +36,13 @@ error_codes! {
         MalformedPolicy MalformedPOSTRequest MalformedTrailerError MalformedXML MaxMessageLengthExceeded MetadataTooLarge
         MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch
         AccessControlListNotSupported InvalidBucketAclWithObjectOwnership MalformedACLError
-        MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress;
-    FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch;
+        MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress InvalidTag
+        InvalidEncryptionAlgorithmError KmsNotFound;
+    FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch QuotaExceeded;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration
         ObjectLockConfigurationNotFoundError ReplicationConfigurationNotFoundError
-        OwnershipControlsNotFoundError ServerSideEncryptionConfigurationNotFoundError;
+        OwnershipControlsNotFoundError ServerSideEncryptionConfigurationNotFoundError NoSuchConfiguration;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
     CONFLICT: BucketAlreadyExists BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict InvalidBucketState
         OperationAborted;

@@ -25,6 +25,15 @@ pub fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| !text.starts_with('+'))
 }
 
+/// A truth value as XML Schema writes it, or as Python does.
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "1" => Some(true),
+        "false" | "0" => Some(false),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 pub(crate) fn of(pairs: &[(&'static str, &str)]) -> HeaderMap {
     let lines = pairs

@@ -7,11 +7,13 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use crate::error::ErrorCode::{InvalidArgument, MetadataTooLarge};
 use crate::error::S3Result;
 use crate::limits::{OBJECT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX};
-use crate::{acl, checksum, headers};
+use crate::{checksum, encryption, headers};
 
 /// Content type of an object that was written without one.
 pub const CONTENT_TYPE_DEFAULT: &str = "binary/octet-stream";
 pub const USER_METADATA_PREFIX: &str = "x-amz-meta-";
+/// Of the headers that hold an ACL, tags or a key. No client can send them.
+pub const OWN_PREFIX: &str = "holdfast-";
 pub const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
 
 /// Whether this header is stored with an object. `name` must be in lower case.
@@ -26,14 +28,15 @@ pub fn is_stored(name: &str) -> bool {
 /// Whether a response contains this stored header only on request, or never.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
-    name.starts_with(checksum::HEADER_PREFIX) || name == acl::STORED_HEADER
+    name.starts_with(checksum::HEADER_PREFIX) || name.starts_with(OWN_PREFIX)
 }
 
-/// The stored headers without the ACL, which not every reader of the object may see.
+/// The stored headers that every reader of the object may see, also one without its key.
 pub fn shown<T: FromIterator<(String, String)>>(stored: &[(String, String)]) -> T {
+    let is_encrypted = stored.iter().any(|(name, _)| name.starts_with(encryption::SSE_HEADER));
     stored
         .iter()
-        .filter(|(name, _)| name != acl::STORED_HEADER)
+        .filter(|(name, _)| !(name.starts_with(OWN_PREFIX) || is_encrypted && is_internal(name)))
         .cloned()
         .collect()
 }

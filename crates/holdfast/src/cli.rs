@@ -9,6 +9,7 @@ use crate::client::authority::{self, AuthorityArgs};
 use crate::client::bucket::{BucketCommand, MbArgs, RbArgs};
 use crate::client::cluster::{ClusterCommand, LocateArgs};
 use crate::client::copy::CpArgs;
+use crate::client::encryption_key::{self, EncryptionKeyCommand};
 use crate::client::env::EnvArgs;
 use crate::client::health::HealthArgs;
 use crate::client::key::KeyCommand;
@@ -21,6 +22,7 @@ use crate::client::role::{self, RoleCommand};
 use crate::client::secret::{self, SecretCommand};
 use crate::client::share::ShareArgs;
 use crate::client::sync::SyncArgs;
+use crate::client::webhook::{self, WebhookCommand};
 use crate::client::{bucket, cluster, copy, env, health, key, list, object, remove, repair, share, sync};
 use crate::config::ServerArgs;
 use crate::dev::DevArgs;
@@ -92,7 +94,13 @@ pub enum CliCommand {
     /// Manage OpenID Connect providers
     #[command(subcommand)]
     Oidc(OidcCommand),
-    /// Show details of a bucket, change its policy, or recover objects of a deleted one
+    /// Manage the named keys that encrypt objects
+    #[command(subcommand)]
+    EncryptionKey(EncryptionKeyCommand),
+    /// Manage the webhooks that receive the events of buckets
+    #[command(subcommand)]
+    Webhook(WebhookCommand),
+    /// Show or change a bucket: expiry, quota, encryption, policy, website
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Show the state of the cluster, and change its members
@@ -138,6 +146,8 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Secret(command) => secret::run(command, json).await,
         CliCommand::Role(command) => role::run(command, json).await,
         CliCommand::Oidc(command) => oidc::run(command, json).await,
+        CliCommand::EncryptionKey(command) => encryption_key::run(command, json).await,
+        CliCommand::Webhook(command) => webhook::run(command, json).await,
         CliCommand::Bucket(command) => bucket::run(command, json).await,
         CliCommand::Cluster(command) => cluster::run(command, json).await,
         CliCommand::Locate(args) => cluster::locate(args, json).await,

@@ -97,6 +97,13 @@ export function table(caption, columns, rows) {
       h("tbody", {}, rows.map((row) => h("tr", {}, row.map(cell))))));
 }
 
+/** A bar that is filled to a part between 0 and 1. */
+export function meter(part) {
+  const bar = h("i");
+  bar.style.width = `${Math.min(part, 1) * 100}%`;
+  return h("div", { class: "meter" }, bar);
+}
+
 export const field = (label, input) => h("label", { class: "field" }, label, input);
 
 /** Terms and values. */

@@ -5,6 +5,7 @@ const ROUTES = [
   [/^\/console(?:\/buckets)?\/?$/, "buckets", "Buckets"],
   [/^\/console\/buckets\/([^/]+)\/object$/, "object", "Object"],
   [/^\/console\/buckets\/([^/]+)\/access$/, "access", "Access"],
+  [/^\/console\/buckets\/([^/]+)\/rules$/, "rules", "Rules"],
   [/^\/console\/buckets\/([^/]+)\/web$/, "web", "Web"],
   [/^\/console\/buckets\/([^/]+)\/?$/, "objects", "Objects"],
   [/^\/console\/nodes\/?$/, "nodes", "Nodes"],

@@ -24,6 +24,7 @@ files![
     "icon.svg",
     "js/main.js",
     "js/api.js",
+    "js/configurations.js",
     "js/dom.js",
     "js/format.js",
     "js/live.js",
@@ -42,6 +43,7 @@ files![
     "js/rights.js",
     "js/roles.js",
     "js/pages/access.js",
+    "js/pages/rules.js",
     "js/pages/signin.js",
     "js/pages/web.js",
     "js/pages/ring.js",
@@ -182,7 +184,7 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 177 * 1024, "{bytes} bytes");
+        assert!(bytes < 185 * 1024, "{bytes} bytes");
     }
 
     /// The content security policy forbids inline code and foreign resources. A browser reports a

@@ -83,7 +83,7 @@ mod tests {
     fn a_table_has_neighbours_and_fingers() {
         let members = [MemoryNode::ID, NodeId(2), NodeId(3)].map(ChordPeer::of);
         let table = ChordTable::with_members(members[0], &members, 8);
-        let backend = Backend::new(MemoryNode::start("key", "secret"), std::time::Duration::ZERO);
+        let backend = Backend::new(MemoryNode::start("key", "secret"), &crate::serve::ApiConfig::default());
         let message = table_message(&table, &NodeNames::of(&backend));
         assert_eq!(message.node.map(|node| node.name).as_deref(), Some("memory-1"));
         assert_eq!(message.position, members[0].at.to_string());

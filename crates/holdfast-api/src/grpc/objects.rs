@@ -68,7 +68,7 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     let bucket = backend
         .bucket(caller, &request.bucket, WantedAction::delete(&request.key))
         .await?;
-    let object = backend.object(&bucket, &request.key);
+    let object = backend.object(&bucket, &request.key).by(caller);
     let modified_s = request
         .if_match_modified
         .map(|time| u64::try_from(time.seconds))

@@ -36,7 +36,7 @@ pub(super) async fn put(backend: &Backend, caller: &Caller, mut parts: Parts) ->
     let mut kept = object_headers::from_request(&headers)?;
     let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
     let bucket = backend.bucket(caller, &header.bucket, wanted).await?;
-    let object = backend.object(&bucket, &header.key);
+    let object = backend.object(&bucket, &header.key).by(caller);
     object.add_acl(caller, wanted, &mut kept).await?;
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);

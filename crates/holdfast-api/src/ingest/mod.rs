@@ -12,17 +12,21 @@
 mod hashing;
 mod idle_timeout;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
 use holdfast_core::content::INLINE_BYTES_MAX;
 use holdfast_core::request::{StateChange, WriteError, WriteFault};
+use holdfast_core::sealed::sealed_bytes;
 use holdfast_node::client::ChunkedWriter;
 use holdfast_s3::checksum::{Checksum, hex};
 use holdfast_s3::digests::DeclaredDigests;
 use holdfast_s3::limits::BODY_BYTES_MAX;
 
+use crate::encryption::blocks::BlockSealer;
+use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::operations::OperationError;
 
 use hashing::{Hashing, InPlace, Offloaded};
@@ -49,7 +53,8 @@ pub struct IncomingBody<S> {
 pub struct ReceivedBody {
     pub(crate) writer: ChunkedWriter,
     pub size: u64,
-    /// The MD5 in hex.
+    pub(crate) key: Option<Arc<BodyKey>>,
+    /// The MD5 in hex, unless the key hides it.
     pub etag: String,
     pub checksum: Option<Checksum>,
 }
@@ -67,10 +72,12 @@ impl<S> IncomingBody<S> {
         }
     }
 
-    /// Receives the body into `writer`. The client may send nothing for `idle_timeout`.
+    /// Receives the body into `writer`, sealed if there is a key.
+    /// The client may send nothing for `idle_timeout`.
     pub(crate) async fn receive<E>(
         mut self,
         mut writer: ChunkedWriter,
+        key: Option<Arc<BodyKey>>,
         idle_timeout: Duration,
     ) -> Result<ReceivedBody, E>
     where
@@ -78,17 +85,19 @@ impl<S> IncomingBody<S> {
         E: From<OperationError>,
     {
         let Self { length, bytes_max, .. } = self;
+        let stored = |plain| if key.is_some() { sealed_bytes(plain) } else { plain };
         match length {
             Some(length) if length > bytes_max => return Err(OperationError::TooLarge { bytes_max }.into()),
-            Some(length) if self.prefer_local => writer.prefer_local_part(length),
+            Some(length) if self.prefer_local => writer.prefer_local_part(stored(length)),
             _ => {}
         }
-        if length.unwrap_or(bytes_max) > INLINE_BYTES_MAX as u64 {
-            writer
-                .begin(length.or(Some(bytes_max)))
-                .await
-                .map_err(OperationError::Write)?;
+        let stored_max = stored(length.unwrap_or(bytes_max));
+        if stored_max > INLINE_BYTES_MAX as u64 {
+            writer.begin(Some(stored_max)).await.map_err(OperationError::Write)?;
         }
+        let mut sealer = key
+            .as_ref()
+            .map(|key| Box::new(BlockSealer::new(key, writer.upload_part().unwrap_or(WHOLE))));
         let mut hashing = Hashing::Small(InPlace::new(&self.declared));
         let mut idle_timeout = IdleTimeout::new(idle_timeout, Some(writer.waiting()));
         let mut size = 0_u64;
@@ -97,7 +106,7 @@ impl<S> IncomingBody<S> {
             .await
             .map_err(OperationError::from)?
         {
-            let piece = piece?;
+            let mut piece = piece?;
             if piece.is_empty() {
                 continue;
             }
@@ -117,7 +126,15 @@ impl<S> IncomingBody<S> {
                 Hashing::Small(hashes) => Hashing::Large(Offloaded::new(hashes).take(piece.clone()).await?),
                 Hashing::Large(offloaded) => Hashing::Large(offloaded.take(piece.clone()).await?),
             };
-            writer.write(piece).await.map_err(OperationError::Write)?;
+            while let Some(bytes) = match &mut sealer {
+                Some(sealer) => sealer.next(&mut piece),
+                None => Some(std::mem::take(&mut piece)).filter(|piece| !piece.is_empty()),
+            } {
+                writer.write(bytes).await.map_err(OperationError::Write)?;
+            }
+        }
+        if let Some(sealer) = &mut sealer {
+            writer.write(sealer.flush()).await.map_err(OperationError::Write)?;
         }
         if length.is_some_and(|length| size < length) {
             return Err(OperationError::WrongLength.into());
@@ -131,7 +148,10 @@ impl<S> IncomingBody<S> {
         Ok(ReceivedBody {
             writer,
             size,
-            etag: hex(&digests.md5),
+            etag: key
+                .as_ref()
+                .map_or_else(|| hex(&digests.md5), |key| key.etag(&digests.md5)),
+            key,
             checksum: digests.checksum,
         })
     }

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_core::bucket::AccessKey;
-use holdfast_s3::policy::{ListingScope, PolicyRequest};
+use holdfast_s3::policy::{ListingScope, ObjectTags, PolicyRequest};
+use holdfast_s3::tags::Tags;
 use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 
@@ -36,7 +37,7 @@ pub struct Caller {
 /// Where a request came from, for the conditions of policies.
 #[derive(Clone, Default, Debug)]
 pub struct RequestSource {
-    address: Option<IpAddr>,
+    pub(super) address: Option<IpAddr>,
     is_tls: bool,
     referer: Option<HeaderValue>,
     user_agent: Option<HeaderValue>,
@@ -74,6 +75,9 @@ pub struct WantedAction<'a> {
     pub continues_upload: bool,
     /// The id that the bucket's owner must have.
     pub expected_owner: Option<&'a str>,
+    /// The tags that it writes, unless they stand in `headers`.
+    pub request_tags: Option<&'a Tags>,
+    pub object_tags: Option<&'a ObjectTags>,
 }
 
 impl<'a> WantedAction<'a> {
@@ -85,6 +89,8 @@ impl<'a> WantedAction<'a> {
             headers: None,
             continues_upload: false,
             expected_owner: None,
+            request_tags: None,
+            object_tags: None,
         }
     }
 
@@ -164,6 +170,8 @@ impl Caller {
             role: self.roles.first().map(|role| &**role),
             headers: wanted.headers,
             continues_upload: wanted.continues_upload,
+            request_tags: wanted.request_tags,
+            object_tags: wanted.object_tags,
             action: wanted.action,
             resource,
             listing: wanted.listing,

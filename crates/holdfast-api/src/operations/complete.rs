@@ -7,13 +7,18 @@ use holdfast_core::ids::UploadId;
 use holdfast_core::request::{
     PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies, WriteError, WriteFault,
 };
+use holdfast_core::sealed::sealed_bytes;
 use holdfast_s3::checksum::{Checksum, ChecksumType, HEADER_PREFIX, UploadChecksum};
 use holdfast_s3::limits::PART_BYTES_MIN;
 use holdfast_s3::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
+use holdfast_s3::notification::EventName;
 use holdfast_s3::object_headers;
 
+use super::encryption::{UnlockedUpload, is_sealed};
+use super::quota::QuotaDemand;
 use super::samples::SampledOperation;
-use super::{BackendResult, ObjectRef, OperationError};
+use super::{BackendResult, FoundObject, ObjectRef, OperationError};
+use crate::encryption::object_key::WHOLE;
 
 /// The object that an upload has become.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,12 +31,12 @@ impl ObjectRef<'_> {
     /// Makes the object of the chosen parts, if all that the client says of it is true. A repeated
     /// completion succeeds while that object exists, because the first response may have been lost.
     pub async fn complete_upload(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
-        let (upload, parts) = self.read_upload(id).await?;
+        let upload = self.unlocked_upload(id).await?;
         let is_round = self.bucket.settings.strict || !completion.conditions.is_empty();
-        match upload.state {
-            UploadState::Open => self.complete_with(upload, parts, completion).await,
+        match upload.info.state {
+            UploadState::Open => self.complete_with(upload, completion).await,
             // A round has left a receipt, which also answers after the object was replaced (rule C8).
-            UploadState::Completed if is_round => match self.complete_with(upload, parts, completion).await {
+            UploadState::Completed if is_round => match self.complete_with(upload, completion).await {
                 Err(error) if is_no_repetition(&error) => self.completed_before(completion).await,
                 result => result,
             },
@@ -42,18 +47,18 @@ impl ObjectRef<'_> {
 
     async fn complete_with(
         self,
-        upload: UploadInfo,
-        parts: Vec<UploadPart>,
+        mut upload: UnlockedUpload,
         completion: &UploadCompletion,
     ) -> BackendResult<CompletedObject> {
         let condition = self.s3_condition(completion.conditions.clone());
-        let parts = choose(parts, &completion.parts)?;
-        let checksum = checksum_of(&upload, &parts)?;
-        check_claims(completion, parts.iter().map(|part| part.size).sum(), checksum.as_ref())?;
-        let etag = self
-            .write_parts(upload, parts, checksum.as_ref(), condition)
-            .await?
-            .etag;
+        choose(&mut upload, &completion.parts)?;
+        let checksum = checksum_of(&upload.info, &upload.parts)?;
+        check_claims(
+            completion,
+            upload.parts.iter().map(|part| part.size).sum(),
+            checksum.as_ref(),
+        )?;
+        let etag = self.write_parts(upload, checksum.as_ref(), condition).await?.etag;
         Ok(CompletedObject { etag, checksum })
     }
 
@@ -65,41 +70,51 @@ impl ObjectRef<'_> {
         chosen: &[CompletedPart],
         condition: Option<Box<WriteCondition>>,
     ) -> BackendResult<PutOutcome> {
-        let (upload, mut parts) = self.read_upload(id).await?;
+        let mut upload = self.unlocked_upload(id).await?;
         let is_round = self.bucket.settings.strict || condition.is_some();
-        let may_be_repeated = is_round && upload.state == UploadState::Completed && !parts.is_empty();
-        if upload.state != UploadState::Open && !may_be_repeated {
+        let may_be_repeated = is_round && upload.info.state == UploadState::Completed && !upload.parts.is_empty();
+        if upload.info.state != UploadState::Open && !may_be_repeated {
             return Err(OperationError::NoSuchUpload);
         }
         if !chosen.is_empty() {
-            parts = choose(parts, chosen)?;
+            choose(&mut upload, chosen)?;
         }
-        let checksum = checksum_of(&upload, &parts).unwrap_or(None);
-        self.write_parts(upload, parts, checksum.as_ref(), condition).await
+        let checksum = checksum_of(&upload.info, &upload.parts).unwrap_or(None);
+        self.write_parts(upload, checksum.as_ref(), condition).await
     }
 
     async fn write_parts(
         self,
-        upload: UploadInfo,
-        parts: Vec<UploadPart>,
+        upload: UnlockedUpload,
         checksum: Option<&Checksum>,
         condition: Option<Box<WriteCondition>>,
     ) -> BackendResult<PutOutcome> {
+        let UnlockedUpload {
+            info, mut parts, key, ..
+        } = upload;
         let (_, all_but_last) = parts.split_last().ok_or(OperationError::NoParts)?;
         if let Some(&UploadPart { number, size, .. }) = all_but_last.iter().find(|part| part.size < PART_BYTES_MIN) {
             return Err(OperationError::PartTooSmall { number, size });
         }
-        let UploadInfo { id, mut headers, .. } = upload;
+        let UploadInfo { id, mut headers, .. } = info;
         headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
         if let Some(checksum) = checksum {
             checksum.store(&mut headers);
             headers = object_headers::sort_and_check(headers).map_err(OperationError::Invalid)?;
         }
+        self.take_quota(QuotaDemand::Completion).await?;
+        if let Some(key) = key {
+            key.toggle_checksum(WHOLE, &mut headers);
+            parts
+                .iter_mut()
+                .for_each(|part| key.toggle_checksum(part.part, &mut part.checksums));
+        }
+        let (size, is_sealed) = (parts.iter().map(|part| part.size).sum(), is_sealed(&headers));
         let etag = etag_of_parts(parts.iter().map(|part| part.etag.as_str())).ok_or(ReadFault::Damaged)?;
         let parts = parts.into_iter().map(|part| ManifestPart {
             id: part.part,
             number: part.number,
-            size: part.size,
+            size: if is_sealed { sealed_bytes(part.size) } else { part.size },
             chunk_bytes: part.chunk_bytes,
             checksums: part.checksums,
         });
@@ -118,6 +133,8 @@ impl ObjectRef<'_> {
         if let Some(started) = sample {
             samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
         }
+        self.announce(EventName::COMPLETE, outcome.dot.tick, Some((size, &outcome.etag)))
+            .await?;
         Ok(outcome)
     }
 
@@ -126,8 +143,14 @@ impl ObjectRef<'_> {
         let got = self.record(None, WantedBodies::None).await?;
         match (got.record.visible(), etag) {
             (Some(version), Some(etag)) if version.content.etag == etag => {
-                let checksum = Checksum::stored(&version.content.headers);
+                let mut found = FoundObject::new(&got, version);
+                if Checksum::stored(&version.content.headers).is_some() {
+                    found = self.unlock(found).await?;
+                }
+                let checksum = Checksum::stored(&found.version.content.headers);
                 check_claims(completion, version.content.size, checksum.as_ref())?;
+                // The first attempt may have ended before its event.
+                self.announce_version(EventName::COMPLETE, version).await?;
                 Ok(CompletedObject { etag, checksum })
             }
             _ => Err(OperationError::NoSuchUpload),
@@ -147,20 +170,25 @@ const fn is_no_repetition(error: &OperationError) -> bool {
     )
 }
 
-/// The chosen ones among the uploaded parts, which are sorted by number.
-fn choose(uploaded: Vec<UploadPart>, chosen: &[CompletedPart]) -> BackendResult<Vec<UploadPart>> {
+/// Keeps the chosen ones among the uploaded parts, which are sorted by number.
+fn choose(upload: &mut UnlockedUpload, chosen: &[CompletedPart]) -> BackendResult<()> {
     if !chosen.is_sorted_by(|before, after| before.number < after.number) {
         return Err(OperationError::PartOrder);
     }
-    let mut uploaded = uploaded.into_iter();
+    let mut uploaded = std::mem::take(&mut upload.parts).into_iter();
     let find = |wanted: &CompletedPart| {
         let part = uploaded.find(|part| part.number == wanted.number).filter(|part| {
             let stored = Checksum::stored(&part.checksums);
-            part.etag == wanted.etag && wanted.checksums.iter().all(|given| Some(given) == stored.as_ref())
+            part.etag == wanted.etag
+                && wanted
+                    .checksums
+                    .iter()
+                    .all(|given| !upload.shows_checksums || Some(given) == stored.as_ref())
         });
         part.ok_or(OperationError::InvalidPart { number: wanted.number })
     };
-    chosen.iter().map(find).collect()
+    upload.parts = chosen.iter().map(find).collect::<BackendResult<_>>()?;
+    Ok(())
 }
 
 fn checksum_of(upload: &UploadInfo, parts: &[UploadPart]) -> BackendResult<Option<Checksum>> {

@@ -7,10 +7,15 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
 use holdfast_core::request::ReadFault;
 use holdfast_s3::configuration::{AnyConfiguration, BucketConfiguration, ConfigurationKind};
+use holdfast_s3::encryption::BucketEncryption;
+use holdfast_s3::error::ErrorCode;
 use holdfast_s3::limits::CONFIGURATION_BYTES_MAX;
 use holdfast_s3::names::check_bucket_name;
+use holdfast_s3::notification::NotificationRules;
 
-use super::{Backend, BackendResult};
+use super::{Backend, BackendResult, BucketFeature};
+use crate::encryption::object_key::BodyKey;
+use crate::webhooks;
 
 const _: () = assert!(CONFIGURATION_BYTES_MAX <= SETTING_BYTES_MAX);
 
@@ -56,19 +61,63 @@ impl Backend {
         kind: &ConfigurationKind,
         document: Option<&str>,
     ) -> BackendResult<()> {
+        if let Some((document, feature)) = document.zip(BucketFeature::of(kind)) {
+            self.check_names(kind.parse(document)?).await?;
+            // The wait for the lease of the setting serves this row, too.
+            self.client
+                .change_bucket(bucket, |row| row.access.features |= feature as u8)
+                .await?;
+        }
         let name = bucket_setting_name(bucket.settings.id, kind.name);
         self.client.change_setting(&name, |_| document.map(Arc::from)).await?;
         Ok(())
     }
 
-    /// A configuration for the server to obey. No policy is asked, so a missing bucket looks like one
+    /// Refuses a configuration that names a key or a webhook which does not exist.
+    async fn check_names(&self, parsed: AnyConfiguration) -> BackendResult<()> {
+        if let Some(BucketEncryption {
+            by_default: Some(encryption),
+            ..
+        }) = parsed.downcast_ref()
+        {
+            // This also makes the first cluster key, which later puts may lack the majority for.
+            BodyKey::new(&self.keyring, encryption).await?;
+        }
+        if let Some(NotificationRules(rules)) = parsed.downcast_ref() {
+            for rule in rules {
+                if !webhooks::exists(&self.client, &rule.webhook).await? {
+                    let message = format!(
+                        "There is no webhook {:.64}. An operator adds it by `holdfast webhook set`.",
+                        rule.webhook
+                    );
+                    return Err(ErrorCode::InvalidArgument.because(message).into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A configuration for the server to obey.
+    pub(crate) async fn rules_of<T: BucketConfiguration>(&self, bucket: &Bucket) -> BackendResult<Option<Arc<T>>> {
+        if BucketFeature::of(T::KIND).is_some_and(|feature| !feature.is_in(bucket)) {
+            return Ok(None);
+        }
+        // In a box, because the future of every request would otherwise have room for it.
+        let document = Box::pin(self.configuration_document(bucket, T::KIND)).await?;
+        document.map(|document| self.parsed(document)).transpose()
+    }
+
+    pub(crate) fn parsed<T: BucketConfiguration>(&self, document: Arc<str>) -> BackendResult<Arc<T>> {
+        Ok(self.configurations.get(document).ok_or(ReadFault::Damaged)?)
+    }
+
+    /// The same by the name of a bucket. No policy is asked, so a missing bucket looks like one
     /// without the configuration.
     pub async fn configuration<T: BucketConfiguration>(&self, bucket: &str) -> BackendResult<Option<Arc<T>>> {
         if check_bucket_name(bucket).is_ok()
             && let Some(bucket) = self.client.bucket_for_stranger(bucket).await?
-            && let Some(document) = self.configuration_document(&bucket, T::KIND).await?
         {
-            return Ok(Some(self.configurations.get(document).ok_or(ReadFault::Damaged)?));
+            return self.rules_of(&bucket).await;
         }
         Ok(None)
     }

@@ -12,14 +12,17 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::bucket::Bucket;
 use holdfast_core::request::{ReadFault, UploadPart, WantedBodies};
-use holdfast_s3::acl;
 use holdfast_s3::checksum::{Checksum, ChecksumType, from_hex};
 use holdfast_s3::digests::DeclaredDigests;
+use holdfast_s3::encryption::SSE_HEADER;
+use holdfast_s3::error::{ErrorCode, S3Error};
 use holdfast_s3::limits::BODY_BYTES_MAX;
 use holdfast_s3::multipart::UploadName;
-use holdfast_s3::object_headers::{self, WEBSITE_REDIRECT};
+use holdfast_s3::notification::EventName;
+use holdfast_s3::object_headers::{self, OWN_PREFIX, WEBSITE_REDIRECT};
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 use holdfast_s3::preconditions::PreconditionResult;
+use holdfast_s3::tags::{self, Tags};
 use http_body_util::BodyDataStream;
 
 use super::{
@@ -32,11 +35,22 @@ impl ObjectRef<'_> {
     pub async fn copy(
         self,
         caller: &Caller,
+        wanted: WantedAction<'_>,
         from: &CopyFrom,
-        copy: CopyChanges,
+        mut copy: CopyChanges,
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
-        let source = SourceObject::find(self.backend, caller, from).await?;
+        let (source, tags) = SourceObject::find(self.backend, caller, from, !copy.replaces_tags).await?;
+        if let Some(tags) = tags {
+            // The request was judged by its header, and these tags take the place of those.
+            let wanted = WantedAction {
+                request_tags: Some(&tags),
+                ..wanted
+            };
+            self.require(caller, wanted)?;
+            copy.headers.retain(|(name, _)| name != tags::STORED_HEADER);
+            self.add_tags(caller, wanted, &tags, &mut copy.headers)?;
+        }
         self.copy_version(&source, copy, options).await
     }
 
@@ -49,8 +63,10 @@ impl ObjectRef<'_> {
         let content = &source.found.version.content;
         let mut headers = copy.headers;
         if !copy.replaces_headers {
-            headers.retain(|(name, _)| name == WEBSITE_REDIRECT || name == acl::STORED_HEADER);
-            let is_copied = |name: &str| !object_headers::is_internal(name) && name != WEBSITE_REDIRECT;
+            headers.retain(|(name, _)| name == WEBSITE_REDIRECT || name.starts_with(OWN_PREFIX));
+            let is_copied = |name: &str| {
+                !object_headers::is_internal(name) && name != WEBSITE_REDIRECT && !name.starts_with(SSE_HEADER)
+            };
             headers.extend(content.headers.iter().filter(|(name, _)| is_copied(name)).cloned());
             headers = object_headers::sort_and_check(headers).map_err(OperationError::Invalid)?;
         }
@@ -61,14 +77,22 @@ impl ObjectRef<'_> {
             Some(stored.algorithm) == algorithm && ChecksumType::of(&stored.value) == ChecksumType::FullObject
         });
         let declared = DeclaredDigests {
-            md5: from_hex(&content.etag),
+            md5: from_hex(&content.etag).filter(|_| !source.found.key.as_ref().is_some_and(|key| key.hides_digests())),
             sha256: None,
             algorithm,
             checksum: checksum.map(|stored| stored.value),
         };
         let body = source.body(0..content.size, declared).await?;
         let received = self.receive(body).await.map_err(blame_source)?;
-        self.commit(received, headers, options).await
+        self.commit(
+            received,
+            headers,
+            WriteOptions {
+                event: EventName::COPY,
+                ..options
+            },
+        )
+        .await
     }
 
     /// Adds `range` of an object, or all of it, as a part to an upload of this object.
@@ -80,7 +104,7 @@ impl ObjectRef<'_> {
         from: &CopyFrom,
         range: Option<Range<u64>>,
     ) -> BackendResult<UploadPart> {
-        let source = SourceObject::find(self.backend, caller, from).await?;
+        let (source, _) = SourceObject::find(self.backend, caller, from, false).await?;
         let range = range.unwrap_or(0..source.found.version.content.size);
         let body = source.body(range, DeclaredDigests::default()).await?;
         self.put_part(upload, number, body).await.map_err(blame_source)
@@ -99,24 +123,42 @@ pub(super) struct SourceObject<'a> {
 
 impl<'a> SourceObject<'a> {
     /// A copy has no 304, so an unmodified source is a failed precondition, too.
-    async fn find(backend: &'a Backend, caller: &Caller, from: &'a CopyFrom) -> BackendResult<Self> {
+    async fn find(
+        backend: &'a Backend,
+        caller: &Caller,
+        from: &'a CopyFrom,
+        with_tags: bool,
+    ) -> BackendResult<(Self, Option<Tags>)> {
         let wanted = WantedAction {
             expected_owner: from.expected_owner.as_deref(),
             ..WantedAction::get(&from.key)
         };
         let source = backend.open_object(caller, &from.bucket, wanted).await?;
-        let found = source.object().get(WantedBodies::Newest).await?;
+        let object = source.object().with_encryption(from.encryption.as_ref());
+        let changed = if with_tags {
+            Some(object.changed_tags().await?)
+        } else {
+            None
+        };
+        let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
+        let tags = changed.map(|changed| changed.of(&found.version));
+        if let Some(tags) = tags.as_ref().filter(|tags| !tags.0.is_empty()) {
+            object.require_reading(caller, tags)?;
+        }
         let (bucket, key) = (source.bucket, &from.key);
         match from
             .preconditions
             .evaluate(&found.version.content.etag, found.modified_ms())
         {
-            PreconditionResult::Proceed => Ok(Self {
-                backend,
-                bucket,
-                key,
-                found,
-            }),
+            PreconditionResult::Proceed => Ok((
+                Self {
+                    backend,
+                    bucket,
+                    key,
+                    found,
+                },
+                tags,
+            )),
             PreconditionResult::Failed | PreconditionResult::NotModified => Err(OperationError::PreconditionFailed),
         }
     }
@@ -141,7 +183,11 @@ impl<'a> SourceObject<'a> {
 /// The bytes of a copy come from the cluster, so a fault in them is not the client's.
 fn blame_source(error: OperationError) -> OperationError {
     match error {
-        OperationError::WrongLength | OperationError::Invalid(_) => ReadFault::Damaged.into(),
+        OperationError::WrongLength
+        | OperationError::Invalid(S3Error {
+            code: ErrorCode::BadDigest,
+            ..
+        }) => ReadFault::Damaged.into(),
         OperationError::Stalled => ReadFault::TimedOut { needed: 1, answered: 0 }.into(),
         error => error,
     }

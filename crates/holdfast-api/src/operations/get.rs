@@ -1,6 +1,7 @@
 //! Reads an object: its record, the version to return, and the bytes of that version.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::bucket::Conflict;
@@ -8,11 +9,15 @@ use holdfast_core::content::{BodyForm, Manifest, ManifestPart};
 use holdfast_core::ids::Dot;
 use holdfast_core::record::Version;
 use holdfast_core::request::{Get, GetOutcome, ReadFault, WantedBodies};
+use holdfast_core::sealed::plain_bytes;
 use holdfast_core::wire::rows::decode_manifest;
 use holdfast_node::client::BodyReader;
 
-use super::object_acls::ShownVersions;
+use super::encryption::is_sealed;
+use super::open_object::ShownVersions;
 use super::{BackendResult, ObjectRef};
+use crate::encryption::blocks::BlockOpener;
+use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::response_body::ResponseBody;
 
 /// One version of an object.
@@ -23,6 +28,8 @@ pub struct FoundObject {
     pub siblings: usize,
     /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
     row: Bytes,
+    /// Set by [`ObjectRef::unlock`].
+    pub(super) key: Option<Arc<BodyKey>>,
 }
 
 /// What a client that knows of siblings gets.
@@ -40,14 +47,14 @@ impl ObjectRef<'_> {
         self.judged_record(r, bodies, ShownVersions::All).await
     }
 
-    async fn judged_record(
+    pub(super) async fn judged_record(
         self,
         r: Option<u8>,
         bodies: WantedBodies,
         shown: ShownVersions,
     ) -> BackendResult<GetOutcome> {
-        if self.needed_grant.is_some() {
-            return Ok(Box::pin(self.record_with_acls(r, bodies, shown)).await?.0);
+        if let Some(pending) = self.pending {
+            return Box::pin(pending.read(self, r, bodies, shown)).await;
         }
         self.unjudged_record(r, bodies).await
     }
@@ -71,7 +78,7 @@ impl ObjectRef<'_> {
         Ok(got)
     }
 
-    /// Reads the newest version. Its body and its parts need [`WantedBodies::Newest`].
+    /// Reads the newest version. Its body and its parts need [`WantedBodies::Newest`] and [`Self::unlock`].
     pub async fn get(self, bodies: WantedBodies) -> BackendResult<FoundObject> {
         let got = self.judged_record(None, bodies, ShownVersions::Newest).await?;
         let found = got.record.visible().map(|version| FoundObject::new(&got, version));
@@ -98,22 +105,31 @@ impl ObjectRef<'_> {
             None => got.record.visible(),
             Some(dot) => got.record.find(dot).filter(|version| !version.content.is_deletion()),
         };
-        let found = version.map(|version| FoundObject::new(&got, version));
-        Ok((got, found.map_or(ChosenVersion::Missing, ChosenVersion::Found)))
+        let chosen = match version {
+            Some(version) => ChosenVersion::Found(self.unlock(FoundObject::new(&got, version)).await?),
+            None => ChosenVersion::Missing,
+        };
+        Ok((got, chosen))
     }
 
     /// Streams `range` of a version's body. Every byte has passed its checksum.
     pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
         let (form, length) = (found.version.content.body, range.end - range.start);
+        let (opener, range) = if found.is_sealed() {
+            let (opener, sealed) = found.opener(&range)?;
+            (Some(Box::new(opener)), sealed)
+        } else {
+            (None, range)
+        };
         let reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, range);
-        Ok(ResponseBody::begin(reader, length).await?)
+        Ok(ResponseBody::begin(reader, opener, length).await?)
     }
 
     /// Streams `range` of one part without reading the record, for a direct transfer.
     pub async fn read_part(self, part: ManifestPart, range: Range<u64>) -> BackendResult<ResponseBody> {
         let length = range.end - range.start;
         let reader = BodyReader::part(&self.backend.client, self.bucket.settings, part, range);
-        Ok(ResponseBody::begin(reader, length).await?)
+        Ok(ResponseBody::begin(reader, None, length).await?)
     }
 }
 
@@ -122,6 +138,7 @@ impl FoundObject {
         let row = got.bodies.iter().find(|(dot, _)| *dot == version.dot);
         Self {
             version: version.clone(),
+            key: None,
             siblings: got.record.sibling_count(),
             row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
         }
@@ -143,6 +160,29 @@ impl FoundObject {
     /// The parts of a multipart object. `None` for an object that was put in one piece.
     pub fn parts(&self) -> BackendResult<Option<Vec<ManifestPart>>> {
         let manifest = self.manifest()?.filter(|_| self.version.content.etag.contains('-'));
-        Ok(manifest.map(|manifest| manifest.parts))
+        let mut parts = manifest.map(|manifest| manifest.parts);
+        if let Some(key) = &self.key {
+            for part in parts.iter_mut().flatten() {
+                part.size = plain_bytes(part.size);
+                key.toggle_checksum(part.id, &mut part.checksums);
+            }
+        }
+        Ok(parts)
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        is_sealed(&self.version.content.headers)
+    }
+
+    fn opener(&self, range: &Range<u64>) -> BackendResult<(BlockOpener, Range<u64>)> {
+        let parts: Vec<_> = match self.parts()? {
+            Some(parts) => parts.iter().map(|part| (part.id, part.size)).collect(),
+            None => vec![(WHOLE, self.version.content.size)],
+        };
+        Ok(BlockOpener::new(
+            self.key.clone().ok_or(ReadFault::Damaged)?,
+            parts,
+            range,
+        ))
     }
 }

@@ -1,8 +1,11 @@
 //! Lists the objects or the open uploads of a bucket, a page at a time.
 
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::{KEY_BYTES_MAX, UploadId};
-use holdfast_core::request::{List, ListOutcome, UploadInfo};
+use holdfast_core::request::{List, ListOutcome, PageEntry, UploadInfo};
+use holdfast_core::wire::content::ContentView;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
@@ -17,7 +20,68 @@ pub struct UploadPage {
     pub next: Option<String>,
 }
 
+/// The newest version of a listed key.
+pub(crate) struct ListedObject<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) modified_ms: u64,
+    pub(crate) content: ContentView<'a>,
+}
+
+impl ListedObject<'_> {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.content
+            .headers()
+            .find_map(|(its, value)| (its == name).then_some(value))
+    }
+}
+
+pub(crate) fn visible_in(page: &ListOutcome) -> impl Iterator<Item = ListedObject<'_>> {
+    page.entries.iter().filter_map(|entry| {
+        let PageEntry::Object { key, record } = entry else {
+            return None;
+        };
+        let version = record.visible()?;
+        Some(ListedObject {
+            key,
+            modified_ms: version.dot.tick.millis(),
+            content: version.content,
+        })
+    })
+}
+
 impl Backend {
+    /// A whole page of the keys with a prefix, for a job.
+    pub(crate) async fn page_of_keys(&self, bucket: &Bucket, prefix: &str, after: &str) -> BackendResult<ListOutcome> {
+        self.list(List {
+            settings: bucket.settings,
+            prefix: prefix.to_owned(),
+            delimiter: String::new(),
+            after: after.to_owned(),
+            count_max: PAGE_ENTRIES_MAX,
+        })
+        .await
+    }
+
+    /// All open uploads of a bucket.
+    pub(crate) fn open_uploads(&self, bucket: &Bucket) -> BoxStream<'_, BackendResult<UploadInfo>> {
+        let settings = bucket.settings;
+        let pages = stream::try_unfold(Some((String::new(), None)), move |after| async move {
+            let Some(after) = after else {
+                return BackendResult::Ok(None);
+            };
+            let (uploads, more) = self
+                .client
+                .list_uploads(settings, String::new(), after, PAGE_ENTRIES_MAX)
+                .await?;
+            let next = uploads
+                .last()
+                .filter(|_| more)
+                .map(|last| (last.key.clone(), Some(last.id)));
+            Ok(Some((stream::iter(uploads).map(Ok), next)))
+        });
+        pages.try_flatten().boxed()
+    }
+
     /// One page of at most 1,000 keys and common prefixes.
     pub async fn list(&self, mut list: List) -> BackendResult<ListOutcome> {
         if list.count_max == 0 {

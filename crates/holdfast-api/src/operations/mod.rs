@@ -14,18 +14,25 @@ mod conditions;
 mod configurations;
 mod copy;
 mod delete;
+mod encryption;
 mod error;
+pub(crate) mod events;
+mod expiry;
+mod features;
 mod get;
 mod list;
 mod multipart;
 mod object_acls;
+mod open_object;
 mod orphans;
 mod ownership;
 mod policy_cache;
 mod put;
+mod quota;
 mod rights;
 pub(crate) mod samples;
 mod side_records;
+mod tags;
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -34,17 +41,22 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::context::Context;
 use holdfast_core::ids::{BucketId, ObjectKey};
 use holdfast_node::client::{ClusterClient, OpenedContext, confirmed_part};
+use holdfast_s3::encryption::Encryption;
 
 pub use caller::{Caller, RequestSource, WantedAction};
 pub use complete::CompletedObject;
 pub use error::{BackendResult, OperationError};
+pub(crate) use features::BucketFeature;
 pub use get::{ChosenVersion, FoundObject};
 pub use list::UploadPage;
+pub(crate) use list::visible_in;
 pub use multipart::PartPage;
-pub use object_acls::OpenObject;
+pub use open_object::OpenObject;
 pub use put::{CommittedObject, WriteOptions};
 pub(crate) use rights::{acl_of, ownership_of};
 
+use crate::encryption::keyring::Keyring;
+use crate::serve::ApiConfig;
 use crate::server::{NotReady, PreferenceLists, Server, SharedReadiness};
 use crate::sts::discovery::MetadataCache;
 use samples::RequestSamples;
@@ -61,15 +73,25 @@ pub struct Backend {
     readiness: SharedReadiness,
     policies: policy_cache::PolicyCache,
     cluster_id: OnceLock<String>,
+    region: String,
+    pub(crate) lifecycle_day_ms: u64,
+    pub(crate) keyring: Keyring,
+    encrypted_uploads: encryption::EncryptedUploads,
+    usage_meters: quota::UsageMeters,
 }
 
 impl Backend {
     #[must_use]
-    pub fn new(server: impl Server, body_idle_timeout: Duration) -> Self {
+    pub fn new(server: impl Server, config: &ApiConfig) -> Self {
         Self {
             client: server.client().clone(),
+            keyring: Keyring::new(server.client().clone(), config.master_key_file.clone()),
             server: Box::new(server),
-            body_idle_timeout,
+            body_idle_timeout: config.limits.body_idle_timeout,
+            region: config.region.clone(),
+            lifecycle_day_ms: config.lifecycle_day_ms,
+            encrypted_uploads: encryption::EncryptedUploads::default(),
+            usage_meters: quota::UsageMeters::default(),
             samples: RequestSamples::new(),
             configurations: configurations::ConfigurationCache::default(),
             providers: MetadataCache::default(),
@@ -86,7 +108,9 @@ impl Backend {
             backend: self,
             bucket,
             key,
-            needed_grant: None,
+            pending: None,
+            caller: None,
+            encryption: None,
         }
     }
 
@@ -112,11 +136,28 @@ pub struct ObjectRef<'a> {
     pub backend: &'a Backend,
     pub bucket: &'a Bucket,
     pub key: &'a str,
-    /// What the object's ACL must grant before a read returns anything.
-    needed_grant: Option<&'a object_acls::NeededGrant<'a>>,
+    /// What must be judged before a read returns anything.
+    pending: Option<&'a open_object::PendingRuling<'a>>,
+    /// Events name this client. `None`: a job of the cluster.
+    caller: Option<&'a Caller>,
+    /// What the request says of encryption.
+    encryption: Option<&'a Encryption>,
 }
 
-impl ObjectRef<'_> {
+impl<'a> ObjectRef<'a> {
+    #[must_use]
+    pub const fn by(self, caller: &'a Caller) -> Self {
+        Self {
+            caller: Some(caller),
+            ..self
+        }
+    }
+
+    #[must_use]
+    pub const fn with_encryption(self, encryption: Option<&'a Encryption>) -> Self {
+        Self { encryption, ..self }
+    }
+
     /// Encodes a causal context as a token that is valid for this object only (rule D8).
     #[must_use]
     pub fn token(self, context: &Context) -> String {

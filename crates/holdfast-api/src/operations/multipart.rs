@@ -5,13 +5,15 @@ use futures_core::Stream;
 use holdfast_core::content::StoredBody;
 use holdfast_core::ids::UploadId;
 use holdfast_core::request::{Upload, UploadInfo, UploadPart, UploadState, UploadStep};
+use holdfast_core::sealed::plain_bytes;
 use holdfast_node::client::ChunkedWriter;
-use holdfast_node::random::unique_id;
 use holdfast_s3::checksum::UploadChecksum;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::multipart::UploadName;
 use holdfast_s3::object_headers::sort_and_check;
 
+use super::encryption::{UnlockedUpload, is_sealed};
+use super::quota::QuotaDemand;
 use super::{BackendResult, ObjectRef, OperationError};
 use crate::clock::now_ms;
 use crate::ingest::{IncomingBody, ReceivedBody};
@@ -35,9 +37,10 @@ impl ObjectRef<'_> {
     ) -> BackendResult<UploadName> {
         if let Some(checksum) = checksum {
             checksum.store(&mut headers);
-            headers = sort_and_check(headers).map_err(OperationError::Invalid)?;
         }
-        let id = UploadId(unique_id());
+        self.check_quota(QuotaDemand::Completion).await?;
+        let id = self.new_upload_id(&mut headers).await?;
+        let headers = sort_and_check(headers)?;
         self.change_upload(UploadStep::Create { id, headers, initiator })
             .await?;
         Ok(UploadName { id: id.0, checksum })
@@ -60,12 +63,17 @@ impl ObjectRef<'_> {
                 return Err(OperationError::OtherAlgorithm(given).into());
             }
         }
+        self.check_quota(QuotaDemand::Part(body.length.unwrap_or(0))).await?;
+        let key = self
+            .stored_key(&self.upload_encryption(UploadId(upload.id)).await?)
+            .await?;
         let writer = ChunkedWriter::part(&self.backend.client, self.bucket.settings, self.object_key());
-        let received = body.receive(writer, self.backend.body_idle_timeout).await?;
+        let received = body.receive(writer, key, self.backend.body_idle_timeout).await?;
         Ok(self.commit_part(UploadId(upload.id), number, received).await?)
     }
 
     async fn commit_part(self, id: UploadId, number: u16, received: ReceivedBody) -> BackendResult<UploadPart> {
+        self.take_quota(QuotaDemand::Part(received.size)).await?;
         let StoredBody::Chunked { manifest, .. } = received.writer.finish().await? else {
             unreachable!("the writer of a part stores chunks");
         };
@@ -81,8 +89,14 @@ impl ObjectRef<'_> {
         if let Some(checksum) = received.checksum {
             checksum.store(&mut part.checksums);
         }
-        self.change_upload(UploadStep::PutPart { id, part: part.clone() })
-            .await?;
+        let mut stored = UploadPart {
+            size: manifest.parts[0].size,
+            ..part.clone()
+        };
+        if let Some(key) = received.key {
+            key.toggle_checksum(stored.part, &mut stored.checksums);
+        }
+        self.change_upload(UploadStep::PutPart { id, part: stored }).await?;
         // The coordinator stores its own time, but does not answer with it.
         part.modified_ms = now_ms();
         Ok(part)
@@ -91,12 +105,20 @@ impl ObjectRef<'_> {
     /// An upload in any state, and all its parts by number.
     pub async fn read_upload(self, id: UploadId) -> BackendResult<(UploadInfo, Vec<UploadPart>)> {
         let request = self.upload(UploadStep::Read { id });
-        Ok(self.backend.client.read_upload(request).await?)
+        let (upload, mut parts) = self.backend.client.read_upload(request).await?;
+        if is_sealed(&upload.headers) {
+            parts.iter_mut().for_each(|part| part.size = plain_bytes(part.size));
+        }
+        Ok((upload, parts))
     }
 
     /// At most 1,000 parts of an open upload, with numbers above `after`.
     pub async fn list_parts(self, id: UploadId, after: u32, count_max: u32) -> BackendResult<PartPage> {
-        let (upload, all) = self.read_upload(id).await?;
+        let UnlockedUpload {
+            info: upload,
+            parts: all,
+            ..
+        } = self.unlocked_upload(id).await?;
         if upload.state != UploadState::Open {
             return Err(OperationError::NoSuchUpload);
         }

@@ -1,104 +1,19 @@
 //! The ACLs of objects. The first one of a version is among its headers, and a later one in a side
 //! record.
-//!
-//! **Invariant**: an ACL is judged in the read that returns its version. A judgement before that read
-//! would let a stranger have the private object that has replaced a public one in between.
 
-use std::sync::Arc;
-
-use holdfast_core::bucket::Bucket;
-use holdfast_core::ids::Dot;
 use holdfast_core::record::Version;
 use holdfast_core::registry_change::CHANGE_ATTEMPTS_MAX;
-use holdfast_core::request::{GetOutcome, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_core::request::{GetOutcome, WantedBodies};
 use holdfast_s3::acl::{Acl, AclPermission, Grantee, ObjectOwnership, RequestedAcl, STORED_HEADER};
+use holdfast_s3::notification::EventName;
 use holdfast_s3::object_headers::sort_and_check;
 
+use super::open_object::ShownVersions;
 use super::rights::{Ruling, acl_of, ownership_of};
-use super::side_records::SideRecord;
-use super::{Backend, BackendResult, Caller, ObjectRef, OperationError, WantedAction};
+use super::side_records::{ACL_FIELD, CONTENDED, SideRecord};
+use super::{BackendResult, Caller, ObjectRef, OperationError, WantedAction};
 
-pub(super) const ACL_FIELD: &str = "acl";
-
-/// An object that a client may use, or whose ACL will decide that when it is read.
-pub struct OpenObject<'a> {
-    pub bucket: Arc<Bucket>,
-    backend: &'a Backend,
-    key: &'a str,
-    needed_grant: Option<NeededGrant<'a>>,
-}
-
-pub(super) struct NeededGrant<'a> {
-    caller: &'a Caller,
-    action: &'static str,
-    permission: AclPermission,
-}
-
-/// The versions that a read shows to its client.
-#[derive(Clone, Copy)]
-pub(super) enum ShownVersions {
-    Newest,
-    All,
-    One(Dot),
-}
-
-impl OpenObject<'_> {
-    pub fn object(&self) -> ObjectRef<'_> {
-        ObjectRef {
-            needed_grant: self.needed_grant.as_ref(),
-            ..self.backend.object(&self.bucket, self.key)
-        }
-    }
-
-    /// Judges this version, or the newest, for a request that does not read the record.
-    pub async fn judge(self, version: Option<Dot>) -> BackendResult<Arc<Bucket>> {
-        if self.needed_grant.is_some() {
-            let shown = version.map_or(ShownVersions::Newest, ShownVersions::One);
-            self.object().record_with_acls(None, WantedBodies::None, shown).await?;
-        }
-        Ok(self.bucket)
-    }
-}
-
-impl Backend {
-    /// Like [`Self::bucket`], but the ACL of the object may allow the request, too.
-    pub async fn open_object<'a>(
-        &'a self,
-        caller: &'a Caller,
-        name: &str,
-        wanted: WantedAction<'a>,
-    ) -> BackendResult<OpenObject<'a>> {
-        let bucket = self.unjudged_bucket(caller, name).await?;
-        let has_acls = bucket
-            .as_ref()
-            .is_some_and(|bucket| ownership_of(&bucket.access).has_acls());
-        let rule = |action| self.rule(caller, name, bucket.as_deref(), wanted.also(action));
-        let WantedAction { action, key, .. } = wanted;
-        let needed_grant = match (rule(action)?, AclPermission::on_object(action)) {
-            (Ruling::Allowed, _) => None,
-            (Ruling::LeftToAcl, Some(permission)) if has_acls => Some(NeededGrant {
-                caller,
-                action,
-                permission,
-            }),
-            // s3cmd sets the ACL of each copy. That changes nothing while ACLs are off.
-            (Ruling::LeftToAcl | Ruling::OutOfScope, Some(AclPermission::WriteAcp))
-                if !has_acls && rule("PutObject")? == Ruling::Allowed =>
-            {
-                None
-            }
-            _ => return Err(caller.denied(name, wanted)),
-        };
-        Ok(OpenObject {
-            bucket: bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?,
-            backend: self,
-            key,
-            needed_grant,
-        })
-    }
-}
-
-fn acl_of_version(side: &SideRecord, version: &Version) -> Acl {
+pub(super) fn acl_of_version(side: &SideRecord, version: &Version) -> Acl {
     Acl::stored(side.value_of(version).or(version.content.header(STORED_HEADER)))
 }
 
@@ -146,56 +61,21 @@ impl ObjectRef<'_> {
         Ok(())
     }
 
-    /// Reads the record and the ACLs of its versions, and refuses a client that needs a grant and has none.
-    pub(super) async fn record_with_acls(
-        self,
-        r: Option<u8>,
-        bodies: WantedBodies,
-        shown: ShownVersions,
-    ) -> BackendResult<(GetOutcome, SideRecord)> {
+    /// The record, and the ACLs that were changed on its versions.
+    async fn record_with_acls(self) -> BackendResult<(GetOutcome, SideRecord)> {
         let side = self.side_record(ACL_FIELD).await?;
-        // A guest must not be able to ask for a stale read.
-        let r = r.map(|r| r.max(self.bucket.settings.r));
-        let got = self.unjudged_record(r, bodies).await?;
-        let Some(&NeededGrant {
-            caller,
-            action,
-            permission,
-        }) = self.needed_grant
-        else {
-            return Ok((got, side));
-        };
-        let mut versions: Vec<&Version> = match shown {
-            ShownVersions::Newest => got.record.visible().into_iter().collect(),
-            ShownVersions::All => got.record.versions().iter().collect(),
-            ShownVersions::One(dot) => got.record.find(dot).into_iter().collect(),
-        };
-        versions.retain(|version| !version.content.is_deletion());
-        let grants =
-            |version: &&Version| acl_of_version(&side, version).allows(caller.as_grantee(self.bucket), permission);
-        if !versions.is_empty() && versions.iter().all(grants) {
-            return Ok((got, side));
-        }
-        // Only a client that could list this key may learn that it is missing.
-        let listing = WantedAction::list(self.key, "", 1);
-        if versions.is_empty()
-            && self
-                .backend
-                .rule(caller, &self.bucket.name, Some(self.bucket), listing)?
-                == Ruling::Allowed
-        {
-            return Err(self.missing());
-        }
-        Err(caller.denied(&self.bucket.name, WantedAction::on_object(action, self.key)))
+        Ok((
+            self.judged_record(None, WantedBodies::None, ShownVersions::Newest)
+                .await?,
+            side,
+        ))
     }
 
     pub async fn acl(self) -> BackendResult<Acl> {
         if !ownership_of(&self.bucket.access).has_acls() {
             return self.get(WantedBodies::None).await.map(|_| Acl::stored(None));
         }
-        let (got, side) = self
-            .record_with_acls(None, WantedBodies::None, ShownVersions::Newest)
-            .await?;
+        let (got, side) = self.record_with_acls().await?;
         Ok(acl_of_version(
             &side,
             got.record.visible().ok_or_else(|| self.missing())?,
@@ -215,9 +95,7 @@ impl ObjectRef<'_> {
             };
         }
         for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let (got, side) = self
-                .record_with_acls(None, WantedBodies::None, ShownVersions::Newest)
-                .await?;
+            let (got, side) = self.record_with_acls().await?;
             let version = got.record.visible().ok_or_else(|| self.missing())?;
             let old = acl_of_version(&side, version);
             let acl = requested.resolve(old.owner.clone(), bucket_owner)?;
@@ -227,13 +105,10 @@ impl ObjectRef<'_> {
                     .replace(backend, &got.record, Some((version, acl.to_string())))
                     .await?
             {
-                return Ok(());
+                return self.announce_version(EventName::PUT_ACL, version).await;
             }
         }
-        Err(OperationError::Write(WriteError {
-            state: StateChange::Unchanged,
-            fault: WriteFault::Contended,
-        }))
+        Err(CONTENDED)
     }
 
     pub(super) fn missing(self) -> OperationError {

@@ -13,6 +13,7 @@ use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
 use holdfast_s3::names::check_key;
 use holdfast_s3::operation::objects::CopyChanges;
+use holdfast_s3::tags::STORED_HEADER;
 
 use super::copy::SourceObject;
 use super::{Backend, BackendResult, FoundObject, ObjectRef, OperationError, WriteOptions};
@@ -78,7 +79,7 @@ impl ObjectRef<'_> {
                 backend: self.backend,
                 bucket: Arc::new(self.bucket.clone()),
                 key: self.key,
-                found: FoundObject::new(&got, version),
+                found: self.unlock(FoundObject::new(&got, version)).await?,
             };
             self.backend.object(into, &key).copy_unless_taken(&source).await?;
             keys.push(key);
@@ -109,9 +110,11 @@ impl ObjectRef<'_> {
             condition: Some(Box::new(condition)),
             ..self.write_options("", "recover", None)
         };
+        let tags = source.found.version.content.header(STORED_HEADER);
         let unchanged = CopyChanges {
-            headers: Vec::new(),
+            headers: Vec::from_iter(tags.map(|tags| (STORED_HEADER.to_owned(), tags.to_owned()))),
             replaces_headers: false,
+            replaces_tags: false,
             algorithm: None,
         };
         let result = self.copy_version(source, unchanged, options).await;

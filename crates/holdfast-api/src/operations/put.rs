@@ -7,13 +7,18 @@ use futures_core::Stream;
 use holdfast_core::condition::WriteCondition;
 use holdfast_core::context::Context;
 use holdfast_core::ids::RequestId;
-use holdfast_core::request::{Put, PutOutcome, PutValue};
+use holdfast_core::request::{Put, PutOutcome, PutValue, WriteError, WriteFault};
 use holdfast_node::client::ChunkedWriter;
 use holdfast_s3::checksum::Checksum;
+use holdfast_s3::encryption::SSE_HEADER;
+use holdfast_s3::notification::EventName;
 use holdfast_s3::object_headers::sort_and_check;
+use holdfast_s3::tags;
 
+use super::quota::QuotaDemand;
 use super::samples::SampledOperation;
 use super::{BackendResult, ObjectRef, OperationError};
+use crate::encryption::object_key::WHOLE;
 use crate::ingest::{IncomingBody, ReceivedBody};
 use crate::request_id;
 
@@ -30,6 +35,8 @@ pub struct WriteOptions {
     pub wait_all: bool,
     /// What must be true of the object that is replaced.
     pub condition: Option<Box<WriteCondition>>,
+    /// The event of a new object.
+    pub event: EventName,
 }
 
 /// The result of a put or a copy.
@@ -38,6 +45,8 @@ pub struct CommittedObject {
     pub outcome: PutOutcome,
     pub size: u64,
     pub checksum: Option<Checksum>,
+    /// The stored headers that the answer depends on: tags and encryption.
+    pub headers: Vec<(String, String)>,
 }
 
 impl ObjectRef<'_> {
@@ -54,6 +63,7 @@ impl ObjectRef<'_> {
             w: None,
             wait_all: false,
             condition: None,
+            event: EventName::PUT,
         }
     }
 
@@ -78,8 +88,10 @@ impl ObjectRef<'_> {
         S: Stream<Item = Result<Bytes, E>> + Unpin,
         E: From<OperationError>,
     {
+        self.check_quota(QuotaDemand::Object(body.length.unwrap_or(0))).await?;
+        let key = self.new_key().await?;
         let writer = ChunkedWriter::object(&self.backend.client, self.bucket.settings, self.object_key());
-        body.receive(writer, self.backend.body_idle_timeout).await
+        body.receive(writer, key, self.backend.body_idle_timeout).await
     }
 
     /// The second half of a put.
@@ -94,18 +106,48 @@ impl ObjectRef<'_> {
             size,
             etag,
             checksum,
+            key,
         } = received;
+        self.take_quota(QuotaDemand::Object(size)).await?;
         if let Some(checksum) = &checksum {
             checksum.store(&mut headers);
+        }
+        if let Some(key) = &key {
+            key.toggle_checksum(WHOLE, &mut headers);
+            headers.extend_from_slice(&key.headers);
+        }
+        if checksum.is_some() || key.is_some() {
             headers = sort_and_check(headers).map_err(OperationError::Invalid)?;
         }
+        let is_told = |name: &str| name.starts_with(SSE_HEADER) || name == tags::STORED_HEADER;
+        let (told, event) = (
+            headers.iter().filter(|(name, _)| is_told(name)).cloned().collect(),
+            options.event,
+        );
         let body = writer.finish().await?;
         let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
+        self.announce(event, outcome.dot.tick, Some((size, &outcome.etag)))
+            .await?;
         Ok(CommittedObject {
+            headers: told,
             outcome,
             size,
             checksum,
         })
+    }
+
+    /// Returns false if the condition of the write does not hold.
+    pub(super) async fn write_if_met(self, value: PutValue, options: WriteOptions) -> BackendResult<bool> {
+        match self.write(value, options).await {
+            Err(
+                OperationError::NoSuchKey(_)
+                | OperationError::Write(WriteError {
+                    fault: WriteFault::Unmet(_),
+                    ..
+                }),
+            ) => Ok(false),
+            written => written.map(|_| true),
+        }
     }
 
     pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {

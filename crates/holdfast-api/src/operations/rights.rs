@@ -16,6 +16,7 @@ use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
 use tracing::warn;
 
+use super::events::QUEUE_BUCKET;
 use super::side_records::SIDE_BUCKET;
 use super::{Backend, BackendResult, Caller, OperationError, WantedAction};
 
@@ -74,7 +75,7 @@ impl Backend {
 
     pub(super) async fn unjudged_bucket(&self, caller: &Caller, name: &str) -> BackendResult<Option<Arc<Bucket>>> {
         Ok(match name {
-            SIDE_BUCKET => None,
+            SIDE_BUCKET | QUEUE_BUCKET => None,
             _ if caller.principal.is_empty() => self.client.bucket_for_stranger(name).await?,
             _ => self.client.bucket(name).await?,
         })
@@ -235,7 +236,9 @@ impl Backend {
             return Err(caller.denied("*", wanted));
         }
         let mut buckets = self.client.buckets().await?;
-        buckets.retain(|bucket| bucket.name != SIDE_BUCKET && !caller.is_guest_in(bucket));
+        buckets.retain(|bucket| {
+            !matches!(bucket.name.as_str(), SIDE_BUCKET | QUEUE_BUCKET) && !caller.is_guest_in(bucket)
+        });
         buckets.retain(|bucket| {
             ruling == Ruling::Allowed || self.is_in_scope(caller, &bucket.name) || self.may_list(caller, bucket)
         });

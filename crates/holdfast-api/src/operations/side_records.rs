@@ -1,4 +1,4 @@
-//! What can change beside a version, whose own record never does (rule D6): today its ACL.
+//! What can change beside a version, whose own record never does (rule D6): its ACL and its tags.
 //!
 //! One field of one key is a small object in a strict bucket that no client can name. It has a line
 //! for each version whose field was changed. So a change never writes the object, and a later version
@@ -17,17 +17,25 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::condition::WriteCondition;
 use holdfast_core::content::{INLINE_BYTES_MAX, StoredBody};
 use holdfast_core::record::{Record, Version};
-use holdfast_core::request::{PutValue, ReadFault, WantedBodies, WriteError, WriteFault};
+use holdfast_core::request::{PutValue, ReadFault, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::client::CreateBucket;
 use holdfast_node::random::random_u128;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 
-use super::{Backend, BackendResult, ObjectRef, OperationError, WriteOptions};
+use super::{Backend, BackendResult, BucketFeature, ObjectRef, OperationError, WriteOptions};
 use crate::dots::{dot_text, parse_dot};
 
 pub(super) const SIDE_BUCKET: &str = "_beside";
+pub(super) const ACL_FIELD: &str = "acl";
+pub(super) const TAGS_FIELD: &str = "tags";
 /// How long the answer to a deletion waits for the removal of a side record.
 const TIDIED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Other changes came first at every attempt.
+pub(super) const CONTENDED: OperationError = OperationError::Write(WriteError {
+    state: StateChange::Unchanged,
+    fault: WriteFault::Contended,
+});
 
 /// A side record as it was read.
 pub(super) struct SideRecord {
@@ -96,16 +104,7 @@ impl SideRecord {
             condition: Some(Box::new(condition)),
             ..object.write_options("", "put", None)
         };
-        match object.write(value, options).await {
-            Err(
-                OperationError::NoSuchKey(_)
-                | OperationError::Write(WriteError {
-                    fault: WriteFault::Unmet(_),
-                    ..
-                }),
-            ) => Ok(false),
-            written => written.map(|_| true),
-        }
+        object.write_if_met(value, options).await
     }
 }
 
@@ -157,7 +156,16 @@ impl ObjectRef<'_> {
     }
 
     /// Removes what lies beside versions that are gone. A failure only wastes some bytes.
-    pub(super) async fn tidy_side_record(self, field: &str) {
+    pub(super) async fn tidy_side_records(self) {
+        if self.bucket.access.ownership.of_objects.is_some() {
+            Box::pin(self.tidy_side_record(ACL_FIELD)).await;
+        }
+        if BucketFeature::ChangedTags.is_in(self.bucket) {
+            Box::pin(self.tidy_side_record(TAGS_FIELD)).await;
+        }
+    }
+
+    async fn tidy_side_record(self, field: &str) {
         let tidy = async {
             let side = self.side_record(field).await?;
             if side.etag.is_none() {

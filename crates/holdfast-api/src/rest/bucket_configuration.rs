@@ -5,6 +5,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_core::bucket::Bucket;
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
+use holdfast_s3::quota::QUOTA;
 use holdfast_s3::website::WEBSITE;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use super::buckets::{InBucket, document};
 use super::json::{SortedJson, Success, one_of};
 use super::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
 use super::{App, By, RestState};
-use crate::operations::WantedAction;
+use crate::operations::{Caller, WantedAction};
 use crate::problem::{ApiResult, Problem};
 
 #[derive(Deserialize, IntoParams)]
@@ -31,6 +32,14 @@ fn kind_names() -> Object {
 }
 
 impl OfKind {
+    /// A team that may do everything in its bucket must not raise its own quota.
+    fn to_change(&self, caller: &Caller) -> ApiResult<&'static ConfigurationKind> {
+        if self.kind == QUOTA.name {
+            caller.require_operator()?;
+        }
+        self.find()
+    }
+
     fn find(&self) -> ApiResult<&'static ConfigurationKind> {
         KINDS.into_iter().find(|kind| kind.name == self.kind).ok_or_else(|| {
             let names = KINDS.map(|kind| kind.name).join(", ");
@@ -68,6 +77,13 @@ pub(super) struct ConfigurationJson {
 }
 
 type ConfigurationAnswer = ApiResult<SortedJson<ConfigurationJson>>;
+
+pub(super) fn document_of(kind: &ConfigurationKind, given: Value) -> ApiResult<String> {
+    Ok(match given {
+        Value::String(text) => kind.document_of(&text)?,
+        value => kind.document_of(&value.to_string())?,
+    })
+}
 
 fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Option<&str>) -> ConfigurationAnswer {
     let website = stored.filter(|_| kind.name == WEBSITE.name);
@@ -122,13 +138,10 @@ pub(super) async fn replace(
     Path(kind): Path<OfKind>,
     body: Body,
 ) -> ConfigurationAnswer {
-    let (kind, new) = (kind.find()?, document::<NewConfiguration>(body).await?);
+    let (kind, new) = (kind.to_change(&caller)?, document::<NewConfiguration>(body).await?);
     let wanted = WantedAction::on_bucket(kind.put_action);
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    let stored = match new.configuration {
-        Value::String(text) => kind.document_of(&text)?,
-        value => kind.document_of(&value.to_string())?,
-    };
+    let stored = document_of(kind, new.configuration)?;
     app.backend.set_configuration(&bucket, kind, Some(&stored)).await?;
     answer(&app, &bucket, kind, Some(&stored))
 }
@@ -148,7 +161,7 @@ pub(super) async fn remove(
     Path(InBucket { bucket }): Path<InBucket>,
     Path(kind): Path<OfKind>,
 ) -> ConfigurationAnswer {
-    let kind = kind.find()?;
+    let kind = kind.to_change(&caller)?;
     let wanted = WantedAction::on_bucket(kind.delete_action);
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
     app.backend.set_configuration(&bucket, kind, None).await?;

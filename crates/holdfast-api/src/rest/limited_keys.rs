@@ -12,6 +12,7 @@ const JUDGED_ROUTES: &[&str] = &[
     "/v1/buckets/{bucket}",
     "/v1/buckets/{bucket}/chunks/{*key}",
     "/v1/buckets/{bucket}/configurations/{kind}",
+    "/v1/buckets/{bucket}/expirations",
     "/v1/buckets/{bucket}/locate",
     "/v1/buckets/{bucket}/meta/{*key}",
     "/v1/buckets/{bucket}/objects",

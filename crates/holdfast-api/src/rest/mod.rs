@@ -14,7 +14,9 @@ mod buckets;
 mod chord;
 mod chunks;
 mod cluster;
+mod encryption_keys;
 mod events;
+mod expirations;
 mod free_space;
 mod health;
 mod inputs;
@@ -48,6 +50,7 @@ mod transfers;
 mod upload;
 mod uploads;
 mod verified;
+mod webhooks;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -274,6 +277,8 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
         (Some("secrets"), _) => "secrets",
+        (Some("webhooks"), _) => "webhooks",
+        (Some("encryption-keys"), _) => "encryption-keys",
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
         (Some("orphans"), _) => "orphans",
@@ -325,6 +330,12 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
             bucket_configuration::replace,
             bucket_configuration::remove
         ))
+        .routes(routes!(expirations::preview))
+        .routes(routes!(webhooks::list))
+        .routes(routes!(webhooks::set, webhooks::delete))
+        .routes(routes!(webhooks::test))
+        .routes(routes!(encryption_keys::list))
+        .routes(routes!(encryption_keys::create, encryption_keys::delete))
         .routes(routes!(meta::read))
         .routes(routes!(orphans::count))
         .routes(routes!(orphans::list, orphans::recover, orphans::discard))

@@ -281,7 +281,7 @@ pub(super) async fn delete(
     headers: HeaderMap,
 ) -> ApiResult {
     let bucket = app.backend.bucket(&caller, &bucket, WantedAction::delete(&key)).await?;
-    let object = app.backend.object(&bucket, &key);
+    let object = app.backend.object(&bucket, &key).by(&caller);
     let options = options.of(object, &caller, "delete", &headers).await?;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?))
 }

@@ -147,7 +147,6 @@ fn complete(operation: &mut Operation) {
 mod tests {
     use std::collections::BTreeSet;
     use std::sync::Arc;
-    use std::time::Duration;
 
     use axum::body::Body;
     use http::StatusCode;
@@ -171,7 +170,10 @@ mod tests {
     }
 
     fn serving() -> axum::Router {
-        let backend = Arc::new(Backend::new(MemoryNode::start("key", "secret"), Duration::from_secs(1)));
+        let backend = Arc::new(Backend::new(
+            MemoryNode::start("key", "secret"),
+            &crate::serve::ApiConfig::default(),
+        ));
         let sessions = Arc::new(Sessions::new(None));
         router(Arc::new(RestState {
             backend: Arc::clone(&backend),

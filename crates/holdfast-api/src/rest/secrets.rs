@@ -18,6 +18,7 @@ use super::keys::{edit_key, new_secret};
 use super::problem_responses::{BadRequest, NoSuchKey, NotThisNode, ReadFaults, WriteFaults};
 use super::{App, By, shared_keys};
 use crate::authentication::{key_secret_name, revocation};
+use crate::encryption::keyring::MASTER_KEY;
 use crate::link_keys::SHARE_LINKS;
 use crate::problem::{ApiResult, Problem};
 use crate::tickets::LONG_REQUESTS;
@@ -33,6 +34,7 @@ const SECRETS: &[(&str, &str)] = &[
     (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
     (CLUSTER_SECRET, "seals gossip and context tokens"),
     (CERTIFICATES, "the authority, and the keys of nodes and gateways"),
+    (MASTER_KEY, "wraps the keys of encrypted objects"),
 ];
 
 /// The secret in a path.
@@ -99,6 +101,7 @@ pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
     let node = app.backend.require_node("secrets")?.running();
     let keyring = node.map(|node| node.keyring().borrow().clone());
     let replaced = BTreeMap::from_iter(app.backend.client.replacements().await?);
+    let place = app.backend.keyring.place().await?;
     let of_cluster = SECRETS.iter().map(|&(name, about)| {
         let (replaced_ms, progress) = match keyring.as_ref().zip(shared_keys::named(name)) {
             Some((keyring, key)) => (keyring.replaced_ms(key), shared_keys::progress(keyring, key)),
@@ -106,7 +109,11 @@ pub(super) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
         };
         SecretSummary {
             name: name.to_owned(),
-            about: about.to_owned(),
+            about: if name == MASTER_KEY {
+                format!("{about}; {place}")
+            } else {
+                about.to_owned()
+            },
             replaced: replaced_ms.map(time),
             progress: progress.map(str::to_owned),
         }
@@ -198,6 +205,7 @@ async fn replace_named(State(app): App, name: &str, new: NewSecret) -> ApiResult
             let token = node.replace_gateway_token(Duration::from_secs(keep_old_s)).await;
             Some(token.map_err(unfinished)?.to_string())
         }
+        MASTER_KEY => app.backend.keyring.replace_master_key().await.map(|()| None)?,
         SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
         TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,
         _ if let Some(key) = shared_keys::named(name) => {

@@ -184,7 +184,7 @@ pub(super) async fn put(
         let request = Request::from_parts(head, body);
         return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
-    let object = app.backend.object(&bucket, &key);
+    let object = app.backend.object(&bucket, &key).by(&caller);
     let options = options.of(object, &caller, "put", &head.headers).await?;
     let mut kept = object_headers::from_request(&head.headers)?;
     object.add_acl(&caller, wanted, &mut kept).await?;
@@ -283,7 +283,7 @@ async fn put_form(
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let object = backend.object(&bucket, &key);
+    let object = backend.object(&bucket, &key).by(caller);
     let options = query.of(object, caller, "put", &headers).await?;
     let mut kept = object_headers::from_request(&headers)?;
     object

@@ -400,7 +400,7 @@ async fn complete(
         .backend
         .bucket(caller, &target.bucket, WantedAction::continue_upload(&target.key))
         .await?;
-    let object = app.backend.object(&bucket, &target.key);
+    let object = app.backend.object(&bucket, &target.key).by(caller);
     chosen.parts.sort_by_key(|part| part.number);
     let part = |ChosenPart { number, etag }| CompletedPart {
         number,

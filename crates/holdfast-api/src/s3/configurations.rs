@@ -17,18 +17,18 @@ impl S3App {
         kind: &ConfigurationKind,
         operation: ConfigurationOperation,
     ) -> S3Result<S3Response> {
-        let (document, status) = match operation {
+        let (document, response) = match operation {
             ConfigurationOperation::Get => {
                 let stored = self.backend.configuration_document(bucket, kind).await?;
                 return kind.response(&bucket.name, stored.as_deref());
             }
-            ConfigurationOperation::Put(document) => (Some(document), StatusCode::OK),
-            ConfigurationOperation::Delete => (None, StatusCode::NO_CONTENT),
+            ConfigurationOperation::Put(document) => (Some(document), kind.stored_response()),
+            ConfigurationOperation::Delete => (None, empty(StatusCode::NO_CONTENT)),
         };
         self.backend
             .set_configuration(bucket, kind, document.as_deref())
             .await?;
-        Ok(empty(status))
+        Ok(response)
     }
 
     /// Runs before the request is parsed, so that a page can read every error, too.

@@ -9,7 +9,9 @@ use holdfast_core::ids::UploadId;
 use holdfast_core::request::{UploadPart, WantedBodies};
 use holdfast_node::client::CreateBucket;
 use holdfast_s3::checksum::Checksum;
+use holdfast_s3::encryption::Encryption;
 use holdfast_s3::error::{ErrorCode, S3Result};
+use holdfast_s3::notification::EventName;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::documents::DeleteList;
 use holdfast_s3::operation::objects::ReadOptions;
@@ -18,11 +20,14 @@ use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
 use holdfast_s3::response::{S3Response, buckets, empty};
 use holdfast_s3::table::EXPECTED_OWNER;
+use holdfast_s3::tags::{BUCKET_TAGS, Tags};
 use holdfast_s3::write_conditions::WriteConditions;
 use http::{HeaderValue, Response, StatusCode};
 
 use super::body::DecodedBody;
+use super::object_details::tell_of_abort;
 use super::{S3App, errors};
+use crate::clock::now_ms;
 use crate::operations::{
     BackendResult, Caller, CommittedObject, FoundObject, ObjectRef, OperationError, WantedAction, WriteOptions,
 };
@@ -31,6 +36,7 @@ pub(super) struct Call {
     pub(super) app: Arc<S3App>,
     pub(super) request: S3Head,
     pub(super) caller: Caller,
+    pub(super) encryption: Option<Encryption>,
     /// What policies must allow.
     pub(super) action: &'static str,
 }
@@ -53,7 +59,11 @@ impl Call {
                     all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms)),
                 )
             }
-            S3Operation::CreateBucket { region, is_strict } => {
+            S3Operation::CreateBucket {
+                region,
+                is_strict,
+                tags,
+            } => {
                 buckets::check_region(account, region.as_deref())?;
                 let new = CreateBucket {
                     owner: self.caller.principal.clone(),
@@ -62,15 +72,23 @@ impl Call {
                 };
                 let outcome =
                     Box::pin(backend.create_bucket(&self.caller, name, new, Some(&self.request.head.headers))).await?;
+                if tags.is_some() && outcome.created {
+                    Box::pin(backend.set_configuration(&outcome.bucket, BUCKET_TAGS, tags.as_deref())).await?;
+                }
                 buckets::created(account, name, outcome.created)?
             }
-            S3Operation::DeleteObjects(list) => self.delete_many(list).await?,
+            S3Operation::DeleteObjects(list) => Box::pin(self.delete_many(list)).await?,
             mut operation => {
                 let is_listing = matches!(
                     operation,
                     S3Operation::ListObjects(_) | S3Operation::ListMultipartUploads(_)
                 );
+                let new_tags = match &operation {
+                    S3Operation::SetObjectTags(tags) => tags.clone(),
+                    _ => None,
+                };
                 let wanted = WantedAction {
+                    request_tags: new_tags.as_ref(),
                     listing: is_listing.then(|| self.request.listing_scope()),
                     continues_upload: matches!(
                         operation,
@@ -81,10 +99,20 @@ impl Call {
                     ..self.wanted()
                 };
                 let opened = backend.open_object(&self.caller, name, wanted).await?;
+                let object = opened
+                    .object()
+                    .by(&self.caller)
+                    .with_encryption(self.encryption.as_ref());
                 if let Some(stored) = operation.new_headers() {
-                    opened.object().add_acl(&self.caller, wanted, stored).await?;
+                    object.add_acl(&self.caller, wanted, stored).await?;
+                    object.add_tags(
+                        &self.caller,
+                        wanted,
+                        &Tags::from_headers(&self.request.head.headers)?,
+                        stored,
+                    )?;
                 }
-                return self.run_in_bucket(opened.object(), operation, &mut body).await;
+                return self.run_in_bucket(object, operation, &mut body).await;
             }
         };
         Ok(response.map(Body::from))
@@ -96,28 +124,107 @@ impl Call {
         operation: S3Operation,
         body: &mut DecodedBody,
     ) -> S3Result<Response<Body>> {
-        let (app, request, bucket) = (&*self.app, &self.request, object.bucket);
-        let (backend, account, endpoint) = (&app.backend, &app.account, &app.endpoint);
-        let options = |operation, conditions| self.write_options(object, operation, conditions);
-        let response = match operation {
-            S3Operation::ReadObject(options) => return read(object, options).await,
+        match operation {
+            S3Operation::ReadObject(options) => self.read(object, options).await,
             S3Operation::PutObject(headers, conditions) => {
-                let options = options("PutObject", conditions);
-                object_result(&object.put(body.incoming(), headers, options).await?).put()
-            }
-            S3Operation::PostObject(headers, success) => {
-                let options = options("PutObject", WriteConditions::default());
+                let options = self.write_options(object, "PutObject", conditions);
                 let written = object.put(body.incoming(), headers, options).await?;
-                object_result(&written).posted(request, request.object_url(endpoint), &success)
+                Ok(self
+                    .tell_of_write(object, &written, object_result(&written).put())
+                    .await
+                    .map(Body::from))
             }
-            S3Operation::CopyObject(source, changes, conditions) => object_result(
-                &object
-                    .copy(&self.caller, &source, changes, options("CopyObject", conditions))
-                    .await?,
-            )
-            .copied(),
+            // In a box, so that gets and puts have no room to reserve for the others.
+            rarer => Ok(Box::pin(self.run_write(object, rarer, body)).await?.map(Body::from)),
+        }
+    }
+
+    async fn read(&self, object: ObjectRef<'_>, options: ReadOptions) -> S3Result<Response<Body>> {
+        let found = object
+            .get(wanted(options.with_body || options.part_number.is_some()))
+            .await?;
+        let found = object.unlock(found).await?;
+        let mut response = send(object, &found, options).await?;
+        self.tell_of_version(object, &found.version, response.headers_mut())
+            .await;
+        Ok(response)
+    }
+
+    /// Forms, copies and uploads.
+    async fn run_write(
+        &self,
+        object: ObjectRef<'_>,
+        operation: S3Operation,
+        body: &mut DecodedBody,
+    ) -> S3Result<S3Response> {
+        let (request, endpoint) = (&self.request, &self.app.endpoint);
+        Ok(match operation {
+            S3Operation::PostObject(headers, success) => {
+                let options = WriteOptions {
+                    event: EventName::POST,
+                    ..self.write_options(object, "PutObject", WriteConditions::default())
+                };
+                let written = object.put(body.incoming(), headers, options).await?;
+                let response = object_result(&written).posted(request, request.object_url(endpoint), &success);
+                self.tell_of_write(object, &written, response).await
+            }
+            S3Operation::CopyObject(source, changes, conditions) => {
+                let options = self.write_options(object, "CopyObject", conditions);
+                let written = object
+                    .copy(&self.caller, self.wanted(), &source, changes, options)
+                    .await?;
+                self.tell_of_write(object, &written, object_result(&written).copied())
+                    .await
+            }
+            S3Operation::CreateMultipartUpload(headers, checksum) => {
+                let upload = object
+                    .create_upload(self.caller.principal.clone(), headers, checksum)
+                    .await?;
+                let response = tell_of_abort(object, now_ms(), writes::upload_created(request, upload)).await;
+                self.tell_of_upload(object, upload.id, response).await
+            }
+            S3Operation::UploadPart(upload, number) => {
+                let part = object.put_part(upload, number, body.incoming()).await?;
+                self.tell_of_upload(object, upload.id, part_result(&part).put_part())
+                    .await
+            }
+            S3Operation::UploadPartCopy(upload, number, source, range) => {
+                let part = object.copy_part(upload, number, &self.caller, &source, range).await?;
+                self.tell_of_upload(object, upload.id, part_result(&part).copied_part())
+                    .await
+            }
+            S3Operation::CompleteMultipartUpload(upload, completion) => {
+                let whole = object.complete_upload(UploadId(upload.id), &completion).await?;
+                let response = writes::upload_completed(
+                    request,
+                    &request.object_url(endpoint),
+                    &whole.etag,
+                    whole.checksum.as_ref(),
+                );
+                self.tell_of_completion(object, upload.id, response).await
+            }
+            other => self.run_other(object, other).await?,
+        })
+    }
+
+    async fn run_other(&self, object: ObjectRef<'_>, operation: S3Operation) -> S3Result<S3Response> {
+        let (app, bucket) = (&*self.app, object.bucket);
+        let (backend, account) = (&app.backend, &app.account);
+        Ok(match operation {
+            S3Operation::GetObjectTags => object.tags().await?.response(),
+            S3Operation::SetObjectTags(tags) => {
+                let status = if tags.is_some() {
+                    StatusCode::OK
+                } else {
+                    StatusCode::NO_CONTENT
+                };
+                Box::pin(object.set_tags(tags)).await?;
+                empty(status)
+            }
             S3Operation::DeleteObject(conditions) => {
-                let result = object.delete(options("DeleteObject", conditions.clone())).await;
+                let result = object
+                    .delete(self.write_options(object, "DeleteObject", conditions.clone()))
+                    .await;
                 deleted(result.map(drop), &conditions)?;
                 empty(StatusCode::NO_CONTENT)
             }
@@ -125,28 +232,8 @@ impl Call {
             S3Operation::Acl(operation) => Box::pin(app.acl(object, operation)).await?,
             S3Operation::GetObjectAttributes(query) => {
                 let with_parts = query.wants("ObjectParts");
-                describe(&object.get(wanted(with_parts)).await?, with_parts)?.attributes(&query)?
-            }
-            S3Operation::CreateMultipartUpload(headers, checksum) => writes::upload_created(
-                request,
-                object
-                    .create_upload(self.caller.principal.clone(), headers, checksum)
-                    .await?,
-            ),
-            S3Operation::UploadPart(upload, number) => {
-                part_result(&object.put_part(upload, number, body.incoming()).await?).put_part()
-            }
-            S3Operation::UploadPartCopy(upload, number, source, range) => {
-                part_result(&object.copy_part(upload, number, &self.caller, &source, range).await?).copied_part()
-            }
-            S3Operation::CompleteMultipartUpload(upload, completion) => {
-                let whole = object.complete_upload(UploadId(upload.id), &completion).await?;
-                writes::upload_completed(
-                    request,
-                    &request.object_url(endpoint),
-                    &whole.etag,
-                    whole.checksum.as_ref(),
-                )
+                describe(&object.unlock(object.get(wanted(with_parts)).await?).await?, with_parts)?
+                    .attributes(&query)?
             }
             S3Operation::AbortMultipartUpload(upload, initiated_s) => {
                 abort(object, UploadId(upload.id), initiated_s).await?;
@@ -166,17 +253,14 @@ impl Call {
                     .map_err(errors::bucket_not_deleted)?;
                 empty(StatusCode::NO_CONTENT)
             }
-            S3Operation::ListBuckets(_) | S3Operation::CreateBucket { .. } | S3Operation::DeleteObjects(_) => {
-                unreachable!("the caller has answered these")
-            }
             S3Operation::Unset(answer) => {
                 if !object.key.is_empty() {
                     object.get(WantedBodies::None).await?;
                 }
                 buckets::unset(&bucket.name, answer)?
             }
-        };
-        Ok(response.map(Body::from))
+            _ => unreachable!("the callers have answered all others"),
+        })
     }
 
     fn wanted(&self) -> WantedAction<'_> {
@@ -219,7 +303,12 @@ impl Call {
             (entry.key.clone(), options)
         });
         let keys = keys.collect();
-        for (result, entry) in backend.delete_many(bucket, keys).await.into_iter().zip(accepted) {
+        for (result, entry) in backend
+            .delete_many(&self.caller, bucket, keys)
+            .await
+            .into_iter()
+            .zip(accepted)
+        {
             let error = deleted(result, &entry.conditions).err();
             entry.error = error.map(|error| errors::retry_conflict(error, &self.request, !entry.conditions.is_empty()));
         }
@@ -245,12 +334,6 @@ async fn abort(object: ObjectRef<'_>, id: UploadId, initiated_s: Option<u64>) ->
         Err(error) if error.code == ErrorCode::NoSuchUpload => Ok(()),
         result => result,
     }
-}
-
-async fn read(object: ObjectRef<'_>, options: ReadOptions) -> S3Result<Response<Body>> {
-    let with_parts = options.part_number.is_some();
-    let found = object.get(wanted(options.with_body || with_parts)).await?;
-    send(object, &found, options).await
 }
 
 pub(super) async fn send(object: ObjectRef<'_>, found: &FoundObject, options: ReadOptions) -> S3Result<Response<Body>> {

@@ -13,6 +13,7 @@ use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSu
 
 use super::S3App;
 use super::dispatch::part_result;
+use super::object_details::tell_of_abort;
 use crate::operations::{ObjectRef, ownership_of};
 
 impl S3App {
@@ -71,14 +72,15 @@ impl S3App {
             .list_parts(UploadId(upload.id), query.after, query.count_max)
             .await?;
         let parts = page.parts.iter().map(|part| (part.number, part_result(part)));
-        Ok(listings::parts(
+        let response = listings::parts(
             &self.owner_of(object.bucket),
             &object.bucket.name,
             &summary(&page.upload),
             query,
             parts,
             page.next,
-        ))
+        );
+        Ok(tell_of_abort(object, page.upload.created_ms, response).await)
     }
 }
 

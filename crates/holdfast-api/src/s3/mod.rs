@@ -10,6 +10,7 @@ mod errors;
 mod listings;
 mod long_copy;
 mod memory_budget;
+mod object_details;
 mod sts;
 mod website;
 
@@ -17,7 +18,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
-use holdfast_s3::error::S3Result;
+use holdfast_s3::encryption::Encryption;
+use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::policy::action_of;
 use holdfast_s3::request::{S3Endpoint, S3Head};
@@ -192,7 +194,13 @@ impl S3App {
             (row.parse(&request, &document)?, body, memory)
         };
 
+        let encryption = Encryption::from_headers(&request.head.headers)?;
+        if matches!(encryption, Some(Encryption::CustomerKey(_))) || operation.has_source_key() {
+            let refusal = |_| ErrorCode::InvalidRequest.because("Send a customer's key over HTTPS.");
+            self.authenticator.require_private(&caller.source).map_err(refusal)?;
+        }
         let call = Call {
+            encryption,
             app: Arc::clone(self),
             request,
             caller,

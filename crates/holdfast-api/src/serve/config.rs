@@ -37,6 +37,10 @@ pub struct ApiConfig {
     pub presigned_v2: bool,
     /// Certificate and key. `None`: plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// The file that gives the master key. `None`: the cluster stores one itself.
+    pub master_key_file: Option<PathBuf>,
+    /// The length of a day in lifecycle rules. Only tests shorten it.
+    pub lifecycle_day_ms: u64,
     /// Limits for clients.
     pub limits: ApiLimits,
 }
@@ -103,6 +107,8 @@ impl Default for ApiConfig {
             rest_advertise: String::new(),
             admin_token: None,
             secrets_without_tls: None,
+            master_key_file: None,
+            lifecycle_day_ms: holdfast_s3::lifecycle::DAY_MS,
             root_key_id: None,
             session_key: None,
             presigned_v2: true,

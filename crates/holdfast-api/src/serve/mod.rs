@@ -54,6 +54,7 @@ pub const LOG_DIRECTIVES: &str = "hyper=warn,h2=warn,rustls=warn,tower=warn,toni
 
 /// Both ports, open but not served yet.
 pub struct Frontends {
+    backend: Arc<Backend>,
     s3: FrontendPort,
     rest: FrontendPort,
     tls: Option<TlsReloader>,
@@ -75,7 +76,7 @@ impl Frontends {
     /// When an address cannot be bound, or the certificate or key cannot be used.
     pub async fn bind(config: ApiConfig, server: impl Server) -> Result<Self, BindError> {
         prometheus::install();
-        let backend = Arc::new(Backend::new(server, config.limits.body_idle_timeout));
+        let backend = Arc::new(Backend::new(server, &config));
         let tls = config
             .tls
             .clone()
@@ -95,13 +96,14 @@ impl Frontends {
         };
         let listener = Listener::bind("REST", &config.rest_addresses).await?;
         let rest_app = RestApp::new(&config, Arc::clone(&backend), tls.clone());
-        let grpc_app = GrpcApp::new(&config, backend, Arc::clone(&rest_app.watch));
+        let grpc_app = GrpcApp::new(&config, Arc::clone(&backend), Arc::clone(&rest_app.watch));
         let rest = FrontendPort {
             listener,
             protocol: Protocol::Rest(Arc::new(rest_app), Arc::new(grpc_app)),
             tls: acceptor(Alpn::Http2)?,
         };
         Ok(Self {
+            backend,
             s3,
             rest,
             tls,
@@ -147,7 +149,9 @@ impl Frontends {
                 self.limits.drain_timeout,
             ));
         }
+        let jobs = crate::jobs::start(&self.backend);
         shutdown.await;
+        drop(jobs);
         self.stopping.request();
         while ports.join_next().await.is_some() {}
     }

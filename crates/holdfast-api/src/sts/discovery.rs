@@ -5,21 +5,20 @@
 //! lead nowhere, and however many tokens arrive, keys are fetched once in [`FETCH_INTERVAL`].
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_s3::url::encode_component;
 use http::header::{ACCEPT, CONTENT_TYPE};
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, RequestBuilder, Url};
+use reqwest::{Client, RequestBuilder, Url};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::jwt::texts;
 use super::providers::ProviderConfig;
+use crate::http_client::{self, with_cause};
 
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 /// Anybody can send a made-up code, and each one costs a request to the provider.
@@ -44,7 +43,12 @@ pub(crate) struct ProviderMetadata {
 impl ProviderMetadata {
     pub(crate) async fn fetch(config: &ProviderConfig) -> Result<Self, String> {
         let issuer = config.issuer.trim_end_matches('/');
-        let http = client(config, &secure_url(issuer)?)?;
+        let needs_tls = secure_url(issuer)?.scheme() == "https" || !config.other_origins.is_empty();
+        let http = http_client::builder(config.ca.as_deref(), needs_tls)?
+            .timeout(ANSWER_WITHIN)
+            .pool_max_idle_per_host(0)
+            .build()
+            .map_err(with_cause)?;
         let document = json_of(http.get(format!("{issuer}/.well-known/openid-configuration"))).await?;
         if document["issuer"] != config.issuer {
             return Err(format!(
@@ -210,27 +214,6 @@ fn endpoint(config: &ProviderConfig, document: &Value, name: &str) -> Result<Url
     ))
 }
 
-fn client(config: &ProviderConfig, issuer: &Url) -> Result<Client, String> {
-    let builder = Client::builder()
-        .no_proxy()
-        .redirect(Policy::none())
-        .timeout(ANSWER_WITHIN)
-        .pool_max_idle_per_host(0)
-        .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
-    let builder = match config
-        .ca
-        .as_ref()
-        .map(|pem| Certificate::from_pem_bundle(pem.as_bytes()))
-    {
-        Some(Ok(certificates)) if !certificates.is_empty() => builder.tls_certs_only(certificates),
-        Some(_) => return Err("its CA is no certificate in PEM".to_owned()),
-        // Plain HTTP works without the system's certificates.
-        None if issuer.scheme() == "http" && config.other_origins.is_empty() => builder.tls_certs_only([]),
-        None => builder,
-    };
-    builder.build().map_err(with_cause)
-}
-
 async fn json_of(request: RequestBuilder) -> Result<Value, String> {
     let mut response = request
         .header(ACCEPT, "application/json")
@@ -253,11 +236,6 @@ async fn json_of(request: RequestBuilder) -> Result<Value, String> {
         )),
         Err(_) => Err(format!("{url} answers {status} without JSON")),
     }
-}
-
-fn with_cause(error: reqwest::Error) -> String {
-    let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 #[cfg(test)]

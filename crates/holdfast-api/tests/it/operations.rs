@@ -1,12 +1,12 @@
 //! The rules of uploads and copies, without a protocol.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_api::ingest::IncomingBody;
 use holdfast_api::operations::{Backend, Caller, OperationError as E, WantedAction};
+use holdfast_api::serve::ApiConfig;
 use holdfast_api::server::MemoryNode;
 use holdfast_core::bucket::Bucket;
 use holdfast_core::ids::{ObjectKey, PartId, UploadId};
@@ -19,7 +19,7 @@ use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 
 async fn start() -> (Backend, Arc<Bucket>) {
-    let backend = Backend::new(MemoryNode::start("key", "secret"), Duration::from_secs(30));
+    let backend = Backend::new(MemoryNode::start("key", "secret"), &ApiConfig::default());
     let created = backend.client.create_bucket("things", Default::default()).await;
     (backend, created.unwrap().bucket)
 }
@@ -127,12 +127,14 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         assert_eq!(object.put(body, Vec::new(), options()).await.is_ok(), is_stored);
     }
     let source = CopyFrom {
+        encryption: None,
         expected_owner: None,
         bucket: "things".into(),
         key: "k".into(),
         preconditions: Default::default(),
     };
     let changes = CopyChanges {
+        replaces_tags: false,
         headers: Vec::new(),
         replaces_headers: false,
         algorithm: None,
@@ -141,7 +143,9 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         principal: "key".into(),
         ..Caller::default()
     };
-    let copy = other.copy(&caller, &source, changes, options()).await;
+    let copy = other
+        .copy(&caller, WantedAction::put(other.key), &source, changes, options())
+        .await;
     assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
 }
 

@@ -260,9 +260,8 @@ fn unimplemented_features_are_refused() {
     let server = with_bucket();
     for (name, value) in [
         ("if-unmodified-since", "x"),
-        ("x-amz-server-side-encryption", "AES256"),
+        ("x-amz-server-side-encryption", "aws:kms:dsse"),
         ("x-amz-object-lock-mode", "COMPLIANCE"),
-        ("x-amz-tagging", "a=b"),
         ("x-amz-storage-class", "GLACIER"),
     ] {
         let put = call("PUT", "/things/k").header(name, value).body("x").s3(&server);

@@ -104,6 +104,12 @@ impl ChunkedWriter {
         }
     }
 
+    /// The id of the part, if this is one of a multipart upload.
+    #[must_use]
+    pub fn upload_part(&self) -> Option<PartId> {
+        (!self.may_inline).then_some(self.part)
+    }
+
     /// Reserves memory for the body. Must be called before any of it is read. Fails when no memory
     /// was free for some seconds; nothing was begun then.
     pub async fn begin(&mut self, length: Option<u64>) -> Result<(), WriteError> {

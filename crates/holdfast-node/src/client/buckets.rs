@@ -177,7 +177,8 @@ impl ClusterClient {
         Ok(stored.access.clone())
     }
 
-    pub(crate) async fn change_bucket(
+    /// The same for all of the row, without waiting for leases.
+    pub async fn change_bucket(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut Bucket) + Sync,

@@ -24,6 +24,11 @@ impl ClusterClient {
         Ok(value_in(entry.as_ref()).cloned())
     }
 
+    /// The value as a majority has it now. Without a majority this fails, where [`Self::setting`] goes on.
+    pub async fn confirmed_setting(&self, name: &str) -> Result<Option<Arc<str>>, ReadFault> {
+        Ok(value_in(self.clone().current_entry(setting_row_key(name)).await?.as_ref()).cloned())
+    }
+
     /// Names and values of the settings whose names begin so, as a majority knows them.
     pub async fn settings(&self, prefix: &str) -> Result<Vec<(String, Arc<str>)>, ReadFault> {
         let entries = self.read_entries(&setting_row_key(prefix)).await?;

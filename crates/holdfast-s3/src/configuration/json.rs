@@ -3,18 +3,32 @@
 use serde_json::{Map, Value};
 
 use crate::error::S3Result;
+use crate::headers::boolean;
 use crate::xml::{Element, malformed};
 
 /// Where the JSON differs from the XML. A list has its own name, and the name of its elements.
 #[derive(Debug)]
 pub(crate) struct JsonForm {
-    /// In XML, the elements of these lists stand directly in the parent.
+    /// In XML, the elements of these lists stand directly in the parent. `PARENT/NAME` is a list only there.
     pub(crate) flat_lists: &'static [(&'static str, &'static str)],
     pub(crate) wrapped_lists: &'static [(&'static str, &'static str)],
-    pub(crate) numbers: &'static [&'static str],
+    /// Numbers and truth values.
+    pub(crate) literals: &'static [&'static str],
+    /// Elements that are objects even when they are empty.
+    pub(crate) objects: &'static [&'static str],
+    /// The name in JSON, and the one in XML.
+    pub(crate) renamed: &'static [(&'static str, &'static str)],
 }
 
 impl JsonForm {
+    pub(crate) const PLAIN: Self = Self {
+        flat_lists: &[],
+        wrapped_lists: &[],
+        literals: &[],
+        objects: &[],
+        renamed: &[],
+    };
+
     /// AWS's web console shows only the outermost list, which is the first of the flat ones.
     pub(super) fn read_root(&self, root: &str, value: Value) -> S3Result<Element> {
         match self.flat_lists.first() {
@@ -35,7 +49,9 @@ impl JsonForm {
                 for (field, value) in fields {
                     match item_name(self.flat_lists, field) {
                         Some(item) => element.children.extend(self.read_list(field, item, value)?),
-                        None => element.children.push(self.read(field, value)?),
+                        None => element
+                            .children
+                            .push(self.read(item_name(self.renamed, field).unwrap_or(field), value)?),
                     }
                 }
             }
@@ -61,19 +77,26 @@ impl JsonForm {
             return element.children.iter().map(|child| self.write(child)).collect();
         }
         if element.children.is_empty() {
-            return match element.text.trim().parse::<u64>() {
-                Ok(number) if self.numbers.contains(&element.name.as_str()) => number.into(),
+            return match (element.text.trim().parse::<u64>(), boolean(&element.text)) {
+                _ if self.objects.contains(&element.name.as_str()) => Map::new().into(),
+                (Ok(number), _) if self.literals.contains(&element.name.as_str()) => number.into(),
+                (_, Some(truth)) if self.literals.contains(&element.name.as_str()) => truth.into(),
                 _ => element.text.as_str().into(),
             };
         }
         let mut fields = Map::new();
         for child in &element.children {
-            if let Some((list, _)) = self.flat_lists.iter().find(|(_, item)| *item == child.name)
+            let is_item = |item: &str| item == child.name || item.split_once('/') == Some((&element.name, &child.name));
+            if let Some((list, _)) = self.flat_lists.iter().find(|(_, item)| is_item(item))
                 && let Value::Array(values) = fields.entry(*list).or_insert(Value::Array(Vec::new()))
             {
                 values.push(self.write(child));
             } else {
-                fields.insert(child.name.clone(), self.write(child));
+                let renamed = self.renamed.iter().find(|(_, in_xml)| *in_xml == child.name);
+                fields.insert(
+                    renamed.map_or(child.name.as_str(), |(name, _)| name).to_owned(),
+                    self.write(child),
+                );
             }
         }
         fields.into()
@@ -81,5 +104,8 @@ impl JsonForm {
 }
 
 fn item_name(lists: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
-    lists.iter().find(|(list, _)| *list == name).map(|(_, item)| *item)
+    lists
+        .iter()
+        .find(|(list, _)| *list == name)
+        .and_then(|(_, item)| item.rsplit('/').next())
 }

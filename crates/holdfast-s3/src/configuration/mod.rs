@@ -8,18 +8,28 @@ mod json;
 use std::any::Any;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde_json::Value;
 
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::CONFIGURATION_BYTES_MAX;
 use crate::operation::S3Operation;
-use crate::response::S3Response;
+use crate::response::{S3Response, empty};
 use crate::xml::{self, Element, XmlWriter};
-use crate::{cors, headers, website};
+use crate::{cors, encryption, headers, lifecycle, notification, quota, tags, website};
 pub(crate) use json::JsonForm;
 
-pub const KINDS: [&ConfigurationKind; 2] = [cors::CORS, website::WEBSITE];
+pub const KINDS: [&ConfigurationKind; 7] = [
+    cors::CORS,
+    website::WEBSITE,
+    tags::BUCKET_TAGS,
+    lifecycle::LIFECYCLE,
+    encryption::ENCRYPTION,
+    notification::NOTIFICATION,
+    quota::QUOTA,
+];
 
 /// The parsed form of one kind of configuration.
 pub trait BucketConfiguration: Any + Send + Sync {
@@ -37,9 +47,12 @@ pub struct ConfigurationKind {
     pub put_action: &'static str,
     pub delete_action: &'static str,
     pub(crate) title: &'static str,
-    pub(crate) missing: ErrorCode,
+    /// `None`: a bucket without it has an empty one.
+    pub(crate) missing: Option<ErrorCode>,
     pub(crate) root: &'static str,
     pub(crate) json: JsonForm,
+    /// Adds what AWS adds before it stores a document.
+    pub(crate) complete: fn(&mut Element),
     /// Must refuse every element that it does not know.
     pub(crate) parser: fn(Element) -> S3Result<AnyConfiguration>,
 }
@@ -81,7 +94,8 @@ impl ConfigurationKind {
     }
 
     /// Returns the document without comments and indentation.
-    fn validate(&self, root: Element) -> S3Result<String> {
+    fn validate(&self, mut root: Element) -> S3Result<String> {
+        (self.complete)(&mut root);
         if !is_printable(&root) {
             return Err(xml::malformed("a value has a control character"));
         }
@@ -107,13 +121,42 @@ impl ConfigurationKind {
 
     /// S3's answer to a read.
     pub fn response(&self, bucket: &str, stored: Option<&str>) -> S3Result<S3Response> {
-        let mut response = S3Response::new(stored.ok_or_else(|| self.missing_in(bucket))?.to_owned().into());
+        let mut response = self.response_with(match (stored, self.missing) {
+            (Some(stored), _) => stored.to_owned().into(),
+            (None, Some(_)) => return Err(self.missing_in(bucket)),
+            (None, None) => XmlWriter::document(self.root, |_| {}),
+        });
         headers::set(response.headers_mut(), CONTENT_TYPE, "application/xml");
         Ok(response)
     }
 
+    /// S3's answer to a put.
+    pub fn stored_response(&self) -> S3Response {
+        if self.name == tags::BUCKET_TAGS.name {
+            empty(StatusCode::NO_CONTENT)
+        } else {
+            self.response_with(Bytes::new())
+        }
+    }
+
+    fn response_with(&self, body: Bytes) -> S3Response {
+        let mut response = S3Response::new(body);
+        if self.name == lifecycle::LIFECYCLE.name {
+            // Terraform waits until it reads AWS's default back.
+            headers::set(
+                response.headers_mut(),
+                "x-amz-transition-default-minimum-object-size",
+                "all_storage_classes_128K",
+            );
+        }
+        response
+    }
+
     pub fn missing_in(&self, bucket: &str) -> S3Error {
-        let error = self.missing.because(format!("The bucket has no {}.", self.title));
+        let error = self
+            .missing
+            .unwrap_or(ErrorCode::NoSuchConfiguration)
+            .because(format!("The bucket has no {}.", self.title));
         error.with("BucketName", bucket)
     }
 }

@@ -20,6 +20,7 @@ use crate::limits::FORM_FIELDS_BYTES_MAX;
 use crate::operation::S3Operation;
 use crate::request::{S3Endpoint, S3Head, header_line};
 use crate::signature::{Signature, v2, v4};
+use crate::tags::Tags;
 use crate::{names, object_headers, table, xml};
 pub use parts::{FileDecoder, FormReader};
 
@@ -138,10 +139,16 @@ impl FormFields {
         };
         let mut headers = HeaderMap::new();
         for (name, value) in &self.0 {
+            let has_tags = name == "tagging" && !has_no_tags(value);
+            let tags = has_tags
+                .then(|| Tags::of_object(value.as_bytes()))
+                .transpose()?
+                .map(|tags| tags.to_string());
+            let value = tags.as_ref().unwrap_or(value);
             let name = match name.as_str() {
                 "acl" => "x-amz-acl",
                 "if-match" | "if-none-match" => return Err(S3Error::not_implemented(&format!("A form with {name}"))),
-                "tagging" if !has_no_tags(value) => "x-amz-tagging",
+                "tagging" if has_tags => "x-amz-tagging",
                 name => name,
             };
             table::PUT_OBJECT.check_header(name, value)?;

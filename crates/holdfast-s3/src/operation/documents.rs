@@ -1,6 +1,6 @@
 //! Parses requests that have an XML document.
 
-use super::{MODE_HEADER, S3Operation, boolean, check_version, objects};
+use super::{MODE_HEADER, S3Operation, Unset, boolean, check_version, objects};
 use crate::checksum::{Algorithm, Checksum, ChecksumType, TYPE_HEADER};
 use crate::digests::declared_checksum;
 use crate::error::ErrorCode::InvalidRequest;
@@ -9,9 +9,26 @@ use crate::limits::PAGE_ENTRIES_MAX;
 use crate::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::preconditions::unquoted;
 use crate::request::S3Head;
+use crate::tags::Tags;
 use crate::write_conditions::{WriteConditions, parse_size, parse_time};
 use crate::xml::{self, Element, malformed};
 use crate::{headers, names};
+
+/// Tools turn logging off when they manage a bucket.
+pub(crate) fn put_logging(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+    if !xml::parse(document, "BucketLoggingStatus")?.is_empty() {
+        return Err(S3Error::not_implemented("Logging into a bucket"));
+    }
+    Ok(S3Operation::Unset(Unset::Unchanged))
+}
+
+pub(crate) fn put_request_payment(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+    let mut root = xml::parse(document, "RequestPaymentConfiguration")?;
+    if root.take_required("Payer")?.trim() != "BucketOwner" {
+        return Err(S3Error::not_implemented("Another payer than BucketOwner"));
+    }
+    root.finish().map(|()| S3Operation::Unset(Unset::Unchanged))
+}
 
 pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     let is_strict = match request.header(MODE_HEADER).as_deref() {
@@ -28,11 +45,12 @@ pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Ope
     if document.is_empty() {
         return Ok(S3Operation::CreateBucket {
             region: None,
+            tags: None,
             is_strict,
         });
     }
     let mut root = xml::parse(document, "CreateBucketConfiguration")?;
-    for name in ["Location", "Bucket", "Tags"] {
+    for name in ["Location", "Bucket"] {
         if !root.take_all(name).iter().all(Element::is_empty) {
             return Err(S3Error::not_implemented(&format!("CreateBucket with {name}")));
         }
@@ -40,8 +58,10 @@ pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Ope
     let region = root
         .take_text("LocationConstraint")?
         .map(|region| region.trim().to_owned());
+    let tags = root.take_with("Tags", Tags::of_new_bucket)?.flatten();
     root.finish()?;
     Ok(S3Operation::CreateBucket {
+        tags,
         region: region.filter(|region| !region.is_empty()),
         is_strict,
     })

@@ -12,7 +12,9 @@ use crate::checksum::UploadChecksum;
 use crate::configuration::{ConfigurationKind, ConfigurationOperation};
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::form::FormSuccess;
+use crate::headers::boolean;
 use crate::multipart::{UploadCompletion, UploadName};
+use crate::tags::Tags;
 use crate::write_conditions::WriteConditions;
 use documents::DeleteList;
 use listings::{BucketsQuery, ObjectsQuery, PartsQuery, UploadsQuery};
@@ -28,6 +30,8 @@ pub enum S3Operation {
     CreateBucket {
         region: Option<String>,
         is_strict: bool,
+        /// The document of its tags.
+        tags: Option<String>,
     },
     HeadBucket,
     DeleteBucket,
@@ -43,6 +47,9 @@ pub enum S3Operation {
     CopyObject(CopyFrom, CopyChanges, WriteConditions),
     DeleteObject(WriteConditions),
     DeleteObjects(DeleteList),
+    GetObjectTags,
+    /// `None`: DeleteObjectTagging.
+    SetObjectTags(Option<Tags>),
     CreateMultipartUpload(Vec<(String, String)>, Option<UploadChecksum>),
     UploadPart(UploadName, u16),
     UploadPartCopy(UploadName, u16, CopyFrom, Option<Range<u64>>),
@@ -69,6 +76,12 @@ impl S3Operation {
         }
     }
 
+    /// Whether the request carries a customer's key for the source of a copy.
+    #[must_use]
+    pub const fn has_source_key(&self) -> bool {
+        matches!(self, Self::CopyObject(source, ..) | Self::UploadPartCopy(_, _, source, _) if source.encryption.is_some())
+    }
+
     /// Whether the operation writes one object under a condition.
     #[must_use]
     pub const fn is_conditional_write(&self) -> bool {
@@ -90,6 +103,8 @@ pub enum Unset {
     /// An error: its code, and what the bucket lacks.
     Missing(ErrorCode, &'static str),
     Deleted,
+    /// A put has asked for what holds anyway.
+    Unchanged,
 }
 
 /// An object in a bucket without versioning has one version, `null`.
@@ -100,14 +115,5 @@ pub(crate) fn check_version(version: Option<&str>, is_deletion: bool) -> S3Resul
         Some(id) => Err(ErrorCode::NoSuchVersion
             .because("The specified version does not exist.")
             .with("VersionId", id)),
-    }
-}
-
-/// A truth value as XML Schema writes it, or as Python does.
-fn boolean(text: &str) -> Option<bool> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "1" => Some(true),
-        "false" | "0" => Some(false),
-        _ => None,
     }
 }

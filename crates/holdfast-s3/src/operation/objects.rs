@@ -6,6 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use super::listings::PartsQuery;
 use super::{S3Operation, check_version};
 use crate::checksum::{ALGORITHM_HEADER, Algorithm, TYPE_HEADER, UploadChecksum};
+use crate::encryption::{CUSTOMER_ALGORITHM_HEADER, Encryption, SSE_HEADER};
 use crate::error::ErrorCode::InvalidRequest;
 use crate::error::{S3Error, S3Result};
 use crate::multipart::{UploadName, part_number};
@@ -118,6 +119,8 @@ pub struct CopyFrom {
     pub bucket: String,
     pub key: String,
     pub expected_owner: Option<String>,
+    /// The customer's key, if the source needs one.
+    pub encryption: Option<Encryption>,
     pub preconditions: Preconditions,
 }
 
@@ -128,6 +131,7 @@ pub struct CopyChanges {
     pub headers: Vec<(String, String)>,
     /// Whether they take the place of the source's.
     pub replaces_headers: bool,
+    pub replaces_tags: bool,
     pub algorithm: Option<Algorithm>,
 }
 
@@ -153,26 +157,32 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     Ok(CopyFrom {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
+        encryption: Encryption::of_customer(&request.head.headers, "x-amz-copy-source-server-side-encryption")?,
         expected_owner: request.header("x-amz-source-expected-bucket-owner").map(String::from),
         preconditions: Preconditions::of_copy_source(&request.head.headers),
     })
 }
 
+fn is_replaced(request: &S3Head, directive: &str) -> S3Result<bool> {
+    match request.header(directive).as_deref() {
+        None | Some("" | "COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(other) => Err(S3Error::invalid_argument(directive, other, "must be COPY or REPLACE")),
+    }
+}
+
 pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
     let source = copy_source(request)?;
-    let replaces_headers = match request.header("x-amz-metadata-directive").as_deref() {
-        None | Some("" | "COPY") => false,
-        Some("REPLACE") => true,
-        Some(other) => {
-            return Err(S3Error::invalid_argument(
-                "x-amz-metadata-directive",
-                other,
-                "must be COPY or REPLACE",
-            ));
-        }
-    };
-    let changes = [WEBSITE_REDIRECT, "x-amz-storage-class", ALGORITHM_HEADER];
-    let is_changed = replaces_headers || changes.iter().any(|name| request.header(*name).is_some());
+    let replaces_headers = is_replaced(request, "x-amz-metadata-directive")?;
+    let changes = [
+        WEBSITE_REDIRECT,
+        "x-amz-storage-class",
+        ALGORITHM_HEADER,
+        SSE_HEADER,
+        CUSTOMER_ALGORITHM_HEADER,
+    ];
+    let is_changed =
+        replaces_headers || source.encryption.is_some() || changes.iter().any(|name| request.header(*name).is_some());
     if source.bucket == request.bucket && source.key == request.key && !is_changed {
         return Err(InvalidRequest.because(
             "This copy request is illegal because it is trying to copy an object to itself without changing the \
@@ -182,6 +192,7 @@ pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
     let options = CopyChanges {
         headers: object_headers::from_request(&request.head.headers)?,
         replaces_headers,
+        replaces_tags: is_replaced(request, "x-amz-tagging-directive")?,
         algorithm: request
             .header(ALGORITHM_HEADER)
             .as_deref()

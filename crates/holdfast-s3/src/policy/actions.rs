@@ -59,15 +59,18 @@ pub fn action_of(operation: &'static str) -> &'static str {
         "GetPublicAccessBlock" => "GetBucketPublicAccessBlock",
         "PutPublicAccessBlock" | "DeletePublicAccessBlock" => "PutBucketPublicAccessBlock",
         "PutBucketCors" | "DeleteBucketCors" => "PutBucketCORS",
-        "DeleteBucketEncryption" => "PutEncryptionConfiguration",
-        "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
+        "PutBucketEncryption" | "DeleteBucketEncryption" => "PutEncryptionConfiguration",
+        "PutBucketNotificationConfiguration" => "PutBucketNotification",
+        "PutBucketLifecycleConfiguration" | "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
         "DeleteBucketOwnershipControls" => "PutBucketOwnershipControls",
         "DeleteBucketReplication" => "PutReplicationConfiguration",
         "DeleteBucketTagging" => "PutBucketTagging",
-        "ListBucketAnalyticsConfigurations" => "GetAnalyticsConfiguration",
-        "ListBucketIntelligentTieringConfigurations" => "GetIntelligentTieringConfiguration",
-        "ListBucketInventoryConfigurations" => "GetInventoryConfiguration",
-        "ListBucketMetricsConfigurations" => "GetMetricsConfiguration",
+        "GetBucketAnalyticsConfiguration" | "ListBucketAnalyticsConfigurations" => "GetAnalyticsConfiguration",
+        "GetBucketIntelligentTieringConfiguration" | "ListBucketIntelligentTieringConfigurations" => {
+            "GetIntelligentTieringConfiguration"
+        }
+        "GetBucketInventoryConfiguration" | "ListBucketInventoryConfigurations" => "GetInventoryConfiguration",
+        "GetBucketMetricsConfiguration" | "ListBucketMetricsConfigurations" => "GetMetricsConfiguration",
         same => same,
     }
 }

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use crate::policy::PolicyRequest;
 use crate::policy::pattern::{Budget, Pattern, Syntax};
+use crate::tags::Tags;
 use crate::time::{iso_date, parse_iso_date};
 use crate::{headers, url};
 
@@ -27,6 +28,10 @@ pub(super) enum ConditionKey {
     Delimiter,
     MaxKeys,
     Header(&'static str),
+    /// The keys for tags are no variables. The name of their tag stands in the condition.
+    ObjectTag,
+    RequestTag,
+    RequestTagKeys,
 }
 
 const KEYS: [(&str, ConditionKey); 12] = [
@@ -72,10 +77,21 @@ impl ConditionKey {
         let header = || HEADERS.split(' ').find(is_named).map(Self::Header);
         known.map(|(_, key)| *key).or_else(header).ok_or_else(|| {
             format!(
-                "the key {name} is not implemented; there are {} and headers such as s3:x-amz-acl",
+                "the key {name} is not implemented; there are {}, headers such as s3:x-amz-acl, and tags",
                 KEYS.map(|(name, _)| name).join(", ")
             )
         })
+    }
+
+    /// The key of a condition, and the tag that it names.
+    fn parse_with_tag(name: &str) -> Result<(Self, &str), String> {
+        let (key, tag) = name.split_once('/').unwrap_or((name, ""));
+        match (key.to_ascii_lowercase().as_str(), tag.is_empty()) {
+            ("s3:existingobjecttag", false) => Ok((Self::ObjectTag, tag)),
+            ("s3:requestobjecttag", false) => Ok((Self::RequestTag, tag)),
+            ("s3:requestobjecttagkeys", true) => Ok((Self::RequestTagKeys, "")),
+            _ => Ok((Self::parse(name)?, "")),
+        }
     }
 
     /// A value of a policy, spelt as [`Self::value`] spells it.
@@ -109,6 +125,7 @@ impl ConditionKey {
                     .into(),
             },
             Self::Header(name) => header_value(name, request)?,
+            Self::ObjectTag | Self::RequestTag | Self::RequestTagKeys => return None,
             Self::Prefix => request.listing?.prefix.into(),
             Self::Delimiter => Some(request.listing?.delimiter)
                 .filter(|delimiter| !delimiter.is_empty())?
@@ -121,8 +138,11 @@ impl ConditionKey {
 #[derive(Debug)]
 pub(super) struct Condition {
     key: ConditionKey,
+    tag: String,
     tests: Vec<Test>,
     is_negated: bool,
+    /// Of a key with several values, all must pass. Otherwise one is enough.
+    needs_all: bool,
     /// The result for a request without the key.
     if_missing: bool,
 }
@@ -157,13 +177,12 @@ impl Condition {
             | "NotIpAddress" => base.replace("Not", ""),
             _ => base.to_owned(),
         };
-        let key = ConditionKey::parse(key)?;
+        let (key, tag) = ConditionKey::parse_with_tag(key)?;
         let tests = values
             .iter()
             .map(|value| Test::parse(&positive, &key.normalized(value), has_variables))
             .collect::<Result<Vec<_>, _>>()?;
         let is_negated = positive != base;
-        // Every key has one value at most, so the operators for sets differ only where it has none.
         let if_missing = match set {
             "" => is_negated || tests.iter().any(|test| matches!(test, Test::Present(false))),
             "ForAllValues" => true,
@@ -172,8 +191,10 @@ impl Condition {
         };
         Ok(Self {
             key,
+            tag: tag.to_owned(),
             tests,
             is_negated,
+            needs_all: set == "ForAllValues" || (set.is_empty() && is_negated),
             if_missing: if_missing || base != name,
         })
     }
@@ -181,6 +202,7 @@ impl Condition {
     /// Whether it asks about a header that only the first request of an upload has.
     pub(super) fn is_on_new_object(&self) -> bool {
         matches!(self.key, ConditionKey::Header(name) if name != COPY_SOURCE)
+            || matches!(self.key, ConditionKey::RequestTag | ConditionKey::RequestTagKeys)
     }
 
     pub(super) fn holds(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
@@ -194,10 +216,26 @@ impl Condition {
             }
             _ => {}
         }
-        self.key.value(request).map_or(self.if_missing, |value| {
-            let passes = |test: &Test| budget.spend(1 + value.len() / 16) && test.passes(&value, request, budget);
-            self.tests.iter().any(passes) != self.is_negated
-        })
+        let passes = |value: &str| {
+            let fits = |test: &Test| budget.spend(1 + value.len() / 16) && test.passes(value, request, budget);
+            self.tests.iter().any(fits) != self.is_negated
+        };
+        let tags = match (self.key, request.request_tags) {
+            (ConditionKey::ObjectTag, _) => request.object_tags.map(|tags| Cow::Borrowed(tags.ask())),
+            (ConditionKey::RequestTag | ConditionKey::RequestTagKeys, Some(tags)) => Some(Cow::Borrowed(tags)),
+            (ConditionKey::RequestTag | ConditionKey::RequestTagKeys, None) => request
+                .headers
+                .and_then(|sent| Tags::from_headers(sent).ok())
+                .map(Cow::Owned),
+            _ => return self.key.value(request).map_or(self.if_missing, |value| passes(&value)),
+        };
+        let Tags(tags) = &*tags.unwrap_or_default();
+        match self.key {
+            ConditionKey::RequestTagKeys if tags.is_empty() => self.if_missing,
+            ConditionKey::RequestTagKeys if self.needs_all => tags.keys().all(|key| passes(key)),
+            ConditionKey::RequestTagKeys => tags.keys().any(|key| passes(key)),
+            _ => tags.get(&self.tag).map_or(self.if_missing, |value| passes(value)),
+        }
     }
 
     /// Whether only fixed keys or networks pass, as in AWS's "The meaning of public".

@@ -13,11 +13,13 @@ pub mod ready_made;
 mod tests;
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::HeaderMap;
 
 use crate::policy::condition::Condition;
 use crate::policy::pattern::{Budget, Pattern};
+use crate::tags::Tags;
 
 pub use actions::action_of;
 
@@ -48,6 +50,36 @@ pub struct PolicyRequest<'a> {
     pub headers: Option<&'a HeaderMap>,
     /// It adds a part or completes an upload, whose headers were judged when the upload began.
     pub continues_upload: bool,
+    /// The tags that it writes. `None`: those of its header.
+    pub request_tags: Option<&'a Tags>,
+    /// `None`: the action has no object, or may replace it.
+    pub object_tags: Option<&'a ObjectTags>,
+}
+
+/// The tags of the object that a request uses. Reading them costs, so a request is first judged
+/// without them. That judgement counts unless a condition has asked for them.
+#[derive(Default, Debug)]
+pub struct ObjectTags {
+    tags: Tags,
+    was_asked: AtomicBool,
+}
+
+impl ObjectTags {
+    pub const fn new(tags: Tags) -> Self {
+        Self {
+            tags,
+            was_asked: AtomicBool::new(false),
+        }
+    }
+
+    pub fn was_asked(&self) -> bool {
+        self.was_asked.load(Ordering::Relaxed)
+    }
+
+    fn ask(&self) -> &Tags {
+        self.was_asked.store(true, Ordering::Relaxed);
+        &self.tags
+    }
 }
 
 /// What a listing asks for. A listing without a prefix has the empty one, so that no client gets

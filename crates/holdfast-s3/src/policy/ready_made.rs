@@ -79,6 +79,8 @@ impl KeyScope {
                 &[
                     "s3:PutObject",
                     "s3:DeleteObject",
+                    "s3:PutObjectTagging",
+                    "s3:DeleteObjectTagging",
                     "s3:AbortMultipartUpload",
                     "s3:ListMultipartUploadParts",
                 ],

@@ -62,7 +62,7 @@ pub fn error(error: &S3Error, path: &str, request_id: &str) -> S3Response {
     response
 }
 
-fn document(root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
+pub(crate) fn document(root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
     let mut response = Response::new(XmlWriter::document(root, content));
     response
         .headers_mut()

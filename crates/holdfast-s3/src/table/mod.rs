@@ -12,6 +12,7 @@ mod page;
 pub(crate) mod rows;
 
 use crate::body::BodyKind;
+use crate::encryption::SSE_HEADER;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::operation::{S3Operation, Unset};
@@ -161,6 +162,8 @@ impl OperationRow {
             Ok(())
         } else if lists(self.refused, name, value) {
             Err(S3Error::not_implemented(&format!("{} with {name}", self.name)).with("Header", name))
+        } else if name.starts_with(SSE_HEADER) && self.target == Target::Object {
+            Err(foreign(name))
         } else if name == EXPECTED_OWNER {
             Ok(())
         } else {

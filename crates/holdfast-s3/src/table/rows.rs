@@ -5,12 +5,16 @@ use super::Target::{Bucket, Object, Service};
 use super::{OperationRow, Parser, Target};
 use crate::body::BodyKind;
 use crate::cors::CORS;
+use crate::encryption::ENCRYPTION;
 use crate::error::ErrorCode;
 use crate::error::S3Result;
+use crate::lifecycle::LIFECYCLE;
+use crate::notification::NOTIFICATION;
 use crate::operation::Unset::{Deleted, Empty, Missing};
 use crate::operation::access::{self, AccessOperation};
 use crate::operation::{S3Operation, Unset, acls, documents, listings, objects};
 use crate::request::S3Head;
+use crate::tags::{self, BUCKET_TAGS};
 use crate::website::WEBSITE;
 
 /// Parameters that name an operation.
@@ -48,14 +52,21 @@ const METADATA: &str = "cache-control content-disposition content-encoding conte
 const CHECKSUMS: &str = "content-md5 x-amz-checksum-crc* x-amz-checksum-sha* x-amz-checksum-md5 x-amz-checksum-xxhash*";
 const ACL: &str = "x-amz-acl x-amz-grant-read x-amz-grant-write x-amz-grant-read-acp x-amz-grant-write-acp \
     x-amz-grant-full-control";
+const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-*";
+const NEW_OBJECT: &str = "x-amz-tagging x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id \
+    x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-*";
+const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
+const NO_CONFIGURATION: Unset = Missing(ErrorCode::NoSuchConfiguration, "configuration with this id");
 const GRANTS: &str = "ID URI EmailAddress Permission";
 const ALGORITHM: &str = "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm";
 const CONDITIONS: &str = "if-match if-none-match if-modified-since if-unmodified-since";
 const ETAG_CONDITIONS: &str = "if-match if-none-match";
 /// A put of a range would replace the whole object by that range (RFC 9110 §14.5).
 const NOT_ON_WRITES: &str = "if-modified-since if-unmodified-since content-range";
-const SOURCE: &str = "x-amz-copy-source-if-* x-amz-source-expected-bucket-owner";
+const SOURCE: &str = "x-amz-copy-source-if-* x-amz-source-expected-bucket-owner \
+    x-amz-copy-source-server-side-encryption-customer-*";
 const READ: &[&str] = &[
+    CUSTOMER_KEY,
     CONDITIONS,
     "range if-range partNumber versionId response-* x-amz-checksum-mode",
 ];
@@ -69,47 +80,65 @@ const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configura
 
 pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
     .with_body(BodyKind::Data)
-    .keeps(&[METADATA, "content-length", CHECKSUMS, ALGORITHM, ETAG_CONDITIONS, ACL])
-    .ignores(&["x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive"])
+    .keeps(&[
+        METADATA,
+        "content-length",
+        CHECKSUMS,
+        ALGORITHM,
+        ETAG_CONDITIONS,
+        ACL,
+        NEW_OBJECT,
+    ])
+    .ignores(&[
+        BUCKET_KEY,
+        "x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive",
+    ])
     .refuses(NOT_ON_WRITES);
 
 /// Of the rows for one method and target, the one without selectors comes last.
 #[rustfmt::skip]
 pub(crate) const ROWS: &[OperationRow] = &[
     row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
-        .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type", ACL])
-        .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm"])
+        .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type", ACL, NEW_OBJECT])
+        .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm",
+            BUCKET_KEY])
         .refuses(CONDITIONS),
     row("UploadPartCopy", ("PUT", Object, "uploadId x-amz-copy-source"), objects::copy_part)
-        .keeps(&["partNumber x-amz-copy-source-range", SOURCE]).ignores(&[REPEATED]).refuses(CONDITIONS),
+        .keeps(&["partNumber x-amz-copy-source-range", SOURCE, CUSTOMER_KEY]).ignores(&[REPEATED]).refuses(CONDITIONS),
     row("UploadPart", ("PUT", Object, "uploadId"), objects::upload_part).with_body(BodyKind::Data)
-        .keeps(&["partNumber content-length", CHECKSUMS, ALGORITHM])
+        .keeps(&["partNumber content-length", CHECKSUMS, ALGORITHM, CUSTOMER_KEY])
         .ignores(&[REPEATED, "x-amz-checksum-type"]).refuses(CONDITIONS),
     document("CompleteMultipartUpload", ("POST", Object, "uploadId"), documents::complete_upload)
         .with_body(BodyKind::PartList)
-        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*", ETAG_CONDITIONS])
+        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*", ETAG_CONDITIONS,
+            CUSTOMER_KEY])
         .ignores(&[REPEATED, ALGORITHM]).refuses("if-modified-since if-unmodified-since"),
     row("AbortMultipartUpload", ("DELETE", Object, "uploadId"), objects::abort_upload)
         .keeps(&["x-amz-if-match-initiated-time"]).refuses(CONDITIONS),
     row("ListParts", ("GET", Object, "uploadId"), listings::parts)
-        .keeps(&["max-parts part-number-marker"]).ignores(&["encoding-type"]),
+        .keeps(&["max-parts part-number-marker", CUSTOMER_KEY]).ignores(&["encoding-type"]),
     row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
         .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]).ignores(&["max-keys"]),
 
     row("GetObjectAcl", ("GET", Object, "acl"), acls::get).keeps(&["versionId"]),
     document("PutObjectAcl", ("PUT", Object, "acl"), acls::put)
         .keeps(&["versionId", CHECKSUMS, ALGORITHM, ACL, GRANTS]).ignores(&["DisplayName"]).refuses(CONDITIONS),
-    of_object("GetObjectTagging", "GET", "tagging", Empty("Tagging", "<TagSet></TagSet>")),
-    of_object("DeleteObjectTagging", "DELETE", "tagging", Deleted),
+    row("GetObjectTagging", ("GET", Object, "tagging"), |_| Ok(S3Operation::GetObjectTags)).keeps(&["versionId"]),
+    document("PutObjectTagging", ("PUT", Object, "tagging"), tags::put)
+        .keeps(&["versionId", CHECKSUMS, ALGORITHM, "Key Value"]).refuses(CONDITIONS),
+    row("DeleteObjectTagging", ("DELETE", Object, "tagging"), |_| Ok(S3Operation::SetObjectTags(None)))
+        .keeps(&["versionId"]).refuses(CONDITIONS),
     of_object("GetObjectRetention", "GET", "retention", NO_LOCK),
     of_object("GetObjectLegalHold", "GET", "legal-hold", NO_LOCK),
     row("GetObjectAttributes", ("GET", Object, "attributes"), objects::attributes)
-        .keeps(&["versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker", CONDITIONS]),
+        .keeps(&["versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker",
+            CONDITIONS, CUSTOMER_KEY]),
     row("GetObject", ("GET", Object, ""), objects::read).keeps(READ),
     row("HeadObject", ("HEAD", Object, ""), objects::read).keeps(READ),
     row("CopyObject", ("PUT", Object, "x-amz-copy-source"), objects::copy)
-        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm", ETAG_CONDITIONS, ACL])
-        .ignores(&["x-amz-tagging-directive=COPY x-amz-tagging-directive=REPLACE",
+        .keeps(&[METADATA, SOURCE, "x-amz-metadata-directive x-amz-checksum-algorithm", ETAG_CONDITIONS, ACL,
+            NEW_OBJECT, "x-amz-tagging-directive"])
+        .ignores(&[BUCKET_KEY,
             "x-amz-object-annotation-directive=COPY x-amz-object-annotation-directive=EXCLUDE"])
         .refuses(NOT_ON_WRITES),
     PUT_OBJECT,
@@ -130,6 +159,31 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("DeleteBucketCors", ("DELETE", Bucket, "cors"), |_| CORS.delete()),
     row("GetBucketWebsite", ("GET", Bucket, "website"), |_| WEBSITE.get()),
     row("DeleteBucketWebsite", ("DELETE", Bucket, "website"), |_| WEBSITE.delete()),
+
+    document("PutBucketTagging", ("PUT", Bucket, "tagging"), |_, document| BUCKET_TAGS.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "Key Value"]),
+    row("GetBucketTagging", ("GET", Bucket, "tagging"), |_| BUCKET_TAGS.get()),
+    row("DeleteBucketTagging", ("DELETE", Bucket, "tagging"), |_| BUCKET_TAGS.delete()),
+    document("PutBucketLifecycleConfiguration", ("PUT", Bucket, "lifecycle"), |_, document| LIFECYCLE.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "ID Status Prefix Key Value ObjectSizeGreaterThan ObjectSizeLessThan Days Date",
+            "DaysAfterInitiation ExpiredObjectDeleteMarker NoncurrentDays NewerNoncurrentVersions"])
+        .ignores(&["x-amz-transition-default-minimum-object-size=all_storage_classes_128K"])
+        .refuses("Transition NoncurrentVersionTransition x-amz-transition-default-minimum-object-size"),
+    row("GetBucketLifecycleConfiguration", ("GET", Bucket, "lifecycle"), |_| LIFECYCLE.get()),
+    row("DeleteBucketLifecycle", ("DELETE", Bucket, "lifecycle"), |_| LIFECYCLE.delete()),
+    document("PutBucketEncryption", ("PUT", Bucket, "encryption"), |_, document| ENCRYPTION.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "SSEAlgorithm KMSMasterKeyID BucketKeyEnabled EncryptionType"]),
+    row("GetBucketEncryption", ("GET", Bucket, "encryption"), |_| ENCRYPTION.get()),
+    row("DeleteBucketEncryption", ("DELETE", Bucket, "encryption"), |_| ENCRYPTION.delete()),
+    document("PutBucketNotificationConfiguration", ("PUT", Bucket, "notification"),
+        |_, document| NOTIFICATION.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "Id Queue Topic CloudFunction Event Name Value"])
+        .ignores(&["x-amz-skip-destination-validation"]).refuses("EventBridgeConfiguration"),
+    row("GetBucketNotificationConfiguration", ("GET", Bucket, "notification"), |_| NOTIFICATION.get()),
+    document("PutBucketLogging", ("PUT", Bucket, "logging"), documents::put_logging)
+        .keeps(&[CHECKSUMS, ALGORITHM]).refuses("LoggingEnabled"),
+    document("PutBucketRequestPayment", ("PUT", Bucket, "requestPayment"), documents::put_request_payment)
+        .keeps(&[CHECKSUMS, ALGORITHM]).ignores(&["Payer=BucketOwner"]).refuses("Payer"),
 
     document("PutBucketPolicy", ("PUT", Bucket, "policy"), access::put_policy)
         .keeps(&[CHECKSUMS, ALGORITHM, "Policy"])
@@ -154,22 +208,18 @@ pub(crate) const ROWS: &[OperationRow] = &[
 
     get("GetBucketVersioning", "versioning", Empty("VersioningConfiguration", "")),
     get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
-    get("GetBucketNotificationConfiguration", "notification", Empty("NotificationConfiguration", "")),
     get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
     get("GetBucketRequestPayment", "requestPayment",
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
-    get("GetBucketLifecycleConfiguration", "lifecycle", Missing(ErrorCode::NoSuchLifecycleConfiguration, "lifecycle")),
-    get("GetBucketTagging", "tagging", Missing(ErrorCode::NoSuchTagSet, "tags")),
-    get("GetBucketEncryption", "encryption",
-        Missing(ErrorCode::ServerSideEncryptionConfigurationNotFoundError, "encryption")),
     get("GetBucketReplication", "replication",
         Missing(ErrorCode::ReplicationConfigurationNotFoundError, "replication configuration")),
     get("GetObjectLockConfiguration", "object-lock",
         Missing(ErrorCode::ObjectLockConfigurationNotFoundError, "Object Lock configuration")),
-    delete("DeleteBucketLifecycle", "lifecycle"),
-    delete("DeleteBucketTagging", "tagging"),
-    delete("DeleteBucketEncryption", "encryption"),
     delete("DeleteBucketReplication", "replication"),
+    get("GetBucketAnalyticsConfiguration", "analytics id", NO_CONFIGURATION),
+    get("GetBucketIntelligentTieringConfiguration", "intelligent-tiering id", NO_CONFIGURATION),
+    get("GetBucketInventoryConfiguration", "inventory id", NO_CONFIGURATION),
+    get("GetBucketMetricsConfiguration", "metrics id", NO_CONFIGURATION),
     list("ListBucketAnalyticsConfigurations", "analytics", "ListBucketAnalyticsConfigurationResult"),
     list("ListBucketIntelligentTieringConfigurations", "intelligent-tiering",
         "ListBucketIntelligentTieringConfigurationsOutput"),
@@ -184,9 +234,9 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
         .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
-        .keeps(&["LocationConstraint x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM])
+        .keeps(&["LocationConstraint Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM])
         .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-bucket-namespace=global"])
-        .refuses("Location Bucket Tags x-amz-expected-bucket-owner"),
+        .refuses("Location Bucket x-amz-expected-bucket-owner"),
     row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
     row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),
     row("ListBuckets", ("GET", Service, ""), listings::buckets)
@@ -232,9 +282,7 @@ const fn delete(name: &'static str, selector: &'static str) -> OperationRow {
 }
 
 const fn list(name: &'static str, selector: &'static str, root: &'static str) -> OperationRow {
-    get(name, selector, Empty(root, NO_ENTRIES))
-        .ignores(&["continuation-token"])
-        .refuses("id")
+    get(name, selector, Empty(root, NO_ENTRIES)).ignores(&["continuation-token"])
 }
 
 const fn of_object(name: &'static str, method: &'static str, selector: &'static str, answer: Unset) -> OperationRow {

@@ -28,13 +28,13 @@ pub const WEBSITE: &ConfigurationKind = &ConfigurationKind {
     put_action: "PutBucketWebsite",
     delete_action: "DeleteBucketWebsite",
     title: "website configuration",
-    missing: NoSuchWebsiteConfiguration,
+    missing: Some(NoSuchWebsiteConfiguration),
     root: "WebsiteConfiguration",
     json: JsonForm {
-        flat_lists: &[],
         wrapped_lists: &[("RoutingRules", "RoutingRule")],
-        numbers: &[],
+        ..JsonForm::PLAIN
     },
+    complete: |_| {},
     parser: |root| Ok(Arc::new(parse::website(root)?)),
 };
 

@@ -3,12 +3,15 @@
 //! Text stays as it was sent. XML 1.0 would make a line feed of a carriage return and refuse other
 //! control characters. But keys may hold them, and a changed key names another object.
 
+use std::collections::BTreeSet;
+
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::Event;
 
 use crate::error::ErrorCode::{MalformedXML, MissingRequestBodyError};
 use crate::error::{S3Error, S3Result};
+use crate::headers::{boolean, number};
 
 const DEPTH_MAX: usize = 16;
 /// Enough for 10,000 parts, each with all thirteen elements that it can have.
@@ -94,7 +97,11 @@ impl Element {
     }
 
     /// Takes out a child that may stand once. `read` must take out all that it holds.
-    pub(crate) fn take_with<T>(&mut self, name: &str, read: fn(&mut Self) -> S3Result<T>) -> S3Result<Option<T>> {
+    pub(crate) fn take_with<T>(
+        &mut self,
+        name: &str,
+        read: impl FnOnce(&mut Self) -> S3Result<T>,
+    ) -> S3Result<Option<T>> {
         let mut all = self.take_all(name);
         let Some(mut child) = all.pop() else { return Ok(None) };
         if !all.is_empty() {
@@ -103,6 +110,51 @@ impl Element {
         let value = read(&mut child)?;
         child.finish()?;
         Ok(Some(value))
+    }
+
+    pub(crate) fn take_number(&mut self, name: &str) -> S3Result<Option<u64>> {
+        let read =
+            |text: String| number(text.trim()).ok_or_else(|| malformed(format!("{name} must be a whole number")));
+        self.take_text(name)?.map(read).transpose()
+    }
+
+    pub(crate) fn take_truth(&mut self, name: &str) -> S3Result<Option<bool>> {
+        let read = |text: String| boolean(&text).ok_or_else(|| malformed(format!("{name} must be true or false")));
+        self.take_text(name)?.map(read).transpose()
+    }
+
+    /// Gives each child that lacks one an id of its own, as AWS does with rules.
+    pub(crate) fn name_children(&mut self, id: &str) {
+        let given = self
+            .children
+            .iter()
+            .flat_map(|child| &child.children)
+            .filter(|field| field.name == id);
+        let taken: BTreeSet<String> = given.map(|field| field.text.clone()).collect();
+        let mut free = (1_u64..)
+            .map(|number| format!("rule-{number}"))
+            .filter(|name| !taken.contains(name));
+        for child in &mut self.children {
+            child.children.retain(|field| field.name != id || !field.is_empty());
+            if child.children.iter().all(|field| field.name != id) {
+                child.children.insert(
+                    0,
+                    Self {
+                        name: id.to_owned(),
+                        text: free.next().unwrap_or_default(),
+                        children: Vec::new(),
+                    },
+                );
+            }
+        }
+    }
+
+    /// For an element that also means something when it is empty.
+    pub(crate) fn finish_without_text(self) -> S3Result<()> {
+        if !self.text.trim().is_empty() {
+            return Err(malformed(format!("{} must hold elements, not text", self.name)));
+        }
+        self.finish()
     }
 
     /// Refuses children that were not taken out, so that none is dropped.

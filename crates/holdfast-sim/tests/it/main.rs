@@ -9,6 +9,7 @@ mod coverage;
 mod damaged_hints;
 mod determinism;
 mod dynamo;
+mod expiry;
 mod forwarding;
 mod garbage_collection;
 mod hint_holders;

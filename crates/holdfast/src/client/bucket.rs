@@ -10,8 +10,10 @@ use serde_json::json;
 use crate::byte_size::show_bytes;
 use crate::client::bucket_cors::{self, BucketCorsArgs};
 use crate::client::bucket_policy::{self, BucketPolicyArgs};
+use crate::client::bucket_set::{self, BucketSetArgs};
 use crate::client::bucket_website::{self, BucketWebsiteArgs};
 use crate::client::connection::{RestArgs, S3Args};
+use crate::client::expiring::{self, ExpiringArgs};
 use crate::client::orphans::{self, OrphansArgs};
 use crate::client::print::Printer;
 use crate::client::remove::{abort_uploads, remove_all};
@@ -56,7 +58,7 @@ pub struct RbArgs {
     pub s3: S3Args,
 }
 
-/// Show or change a bucket: its policy, website and CORS rules
+/// Show or change a bucket: what it keeps, its policy, website and CORS rules
 #[derive(Subcommand, Debug)]
 pub enum BucketCommand {
     /// Show the number of objects, their size, and the settings of a bucket
@@ -66,6 +68,8 @@ pub enum BucketCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    Set(BucketSetArgs),
+    Expiring(ExpiringArgs),
     Policy(BucketPolicyArgs),
     Owner(BucketOwnerArgs),
     Website(BucketWebsiteArgs),
@@ -150,6 +154,8 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
 pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
     match command {
         BucketCommand::Info { uri, rest } => info(&uri, &rest, json).await,
+        BucketCommand::Set(args) => bucket_set::run(args, json).await,
+        BucketCommand::Expiring(args) => expiring::run(args, json).await,
         BucketCommand::Policy(args) => bucket_policy::run(args, json).await,
         BucketCommand::Owner(args) => users::bucket_owner(args, json).await,
         BucketCommand::Website(args) => bucket_website::run(args, json).await,

@@ -30,6 +30,17 @@ pub struct ConfigurationArgs {
     rest: RestArgs,
 }
 
+/// The document to store. `source` is what the user must correct if the text is not valid.
+pub fn checked_document(kind: &ConfigurationKind, text: &str, source: &str) -> Result<String, Failure> {
+    kind.document_of(text).map_err(|error| {
+        let why = error
+            .message
+            .trim_end_matches('.')
+            .trim_end_matches("; nothing was changed");
+        Failure::usage(why, format!("correct the {source}"))
+    })
+}
+
 /// One configuration of one bucket.
 pub struct ConfigurationClient<'a> {
     pub rest: RestClient,
@@ -63,21 +74,16 @@ impl<'a> ConfigurationClient<'a> {
             (None, Some(value)) => (value.to_string(), "flags"),
             (None, None) => return Ok(None),
         };
-        self.kind.document_of(&text).map(Some).map_err(|error| {
-            let why = error
-                .message
-                .trim_end_matches('.')
-                .trim_end_matches("; nothing was changed");
-            Failure::usage(why, format!("correct the {source}; docs/websites.md has examples"))
-        })
+        checked_document(self.kind, &text, &format!("{source}; docs/websites.md has examples")).map(Some)
     }
 
     /// Makes the change, if there is one. Returns the node's answer.
     pub async fn apply(&self, document: Option<String>) -> Result<Value, Failure> {
         match document {
             Some(document) => {
-                let body = json!({ "configuration": document }).to_string();
-                self.rest.put(&self.path(), body.into_bytes(), "application/json").await
+                self.rest
+                    .put_json(&self.path(), &json!({ "configuration": document }))
+                    .await
             }
             None if self.args.remove => self.rest.delete(&self.path()).await,
             None => self.rest.get(&self.path(), &[]).await,

@@ -113,10 +113,7 @@ pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure>
     let (rest, id) = (RestClient::from_args(&args.rest)?, args.id.as_str());
     let path = ["keys", id, "policy"];
     let key = match args.limits.fields()? {
-        Some(fields) => {
-            rest.put(&path, fields.to_string().into_bytes(), "application/json")
-                .await?
-        }
+        Some(fields) => rest.put_json(&path, &fields).await?,
         None if args.all => rest.delete(&path).await?,
         None => {
             let all = rest.get(&["keys"], &[]).await?;

@@ -45,7 +45,7 @@ const CONNECTION_HEADERS: [&str; 6] = [
 ];
 
 /// Words for headers, in the order of the output. A name that ends with `-` stands for a family.
-const LABELS: [(&str, &str); 15] = [
+const LABELS: [(&str, &str); 19] = [
     ("place", "object"),
     ("content-length", "size"),
     ("content-type", "type"),
@@ -55,6 +55,10 @@ const LABELS: [(&str, &str); 15] = [
     ("x-amz-checksum-type", "checksum of"),
     ("x-amz-checksum-", "checksum"),
     ("x-amz-storage-class", "class"),
+    ("x-amz-expiration", "expires"),
+    ("x-amz-server-side-encryption", "encrypted"),
+    ("x-amz-server-side-encryption-aws-kms-key-id", "by the key"),
+    ("x-amz-tagging-count", "tags"),
     ("holdfast-siblings", "versions"),
     ("cache-control", "caching"),
     ("content-disposition", "download as"),

@@ -111,7 +111,7 @@ async fn set(args: &ProviderArgs, out: &mut Printer) -> Result<(), Failure> {
         "ca": args.provider_ca.as_deref().map(read).transpose()?,
     });
     let answer = RestClient::from_args(&args.rest)?
-        .put(&["oidc", name], provider.to_string().into_bytes(), "application/json")
+        .put_json(&["oidc", name], &provider)
         .await?;
     let mut next = format!(
         "{name} is set. Give a group rights with: holdfast role set ROLE --trust group:{name}:GROUP --rights read"

@@ -106,6 +106,10 @@ impl RestClient {
         self.send(Method::PUT, path, &[], Some(Body { bytes, kind })).await
     }
 
+    pub async fn put_json(&self, path: &[&str], body: &Value) -> Result<Value, Failure> {
+        self.send(Method::PUT, path, &[], Some(Body::json(body))).await
+    }
+
     pub async fn delete(&self, path: &[&str]) -> Result<Value, Failure> {
         self.send(Method::DELETE, path, &[], None).await
     }

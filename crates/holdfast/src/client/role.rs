@@ -56,9 +56,7 @@ pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
             rest,
         } => {
             let role = json!({ "allows": limits.fields()?, "trusts": trust, "duration_s_max": max_duration });
-            let answer = RestClient::from_args(&rest)?
-                .put(&["roles", &name], role.to_string().into_bytes(), "application/json")
-                .await?;
+            let answer = RestClient::from_args(&rest)?.put_json(&["roles", &name], &role).await?;
             let role = &answer["roles"][0];
             out.line(text(role, "arn").unwrap_or_default(), || role.clone())?;
         }

@@ -174,7 +174,8 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
             ),
         ),
         "BucketAlreadyExists" => Failure::new(format!("bucket {bucket} has another owner"), "choose another name"),
-"BucketAlreadyOwnedByYou" => Failure::new(
+        "QuotaExceeded" => Failure::new(format!("{at}: {message}"), format!("see the quota with `holdfast bucket set {bucket}`")),
+        "BucketAlreadyOwnedByYou" => Failure::new(
             format!("bucket {bucket} exists already"),
             "use it, or choose another name",
         ),
@@ -192,7 +193,11 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Failure {
             "check AWS_ACCESS_KEY_ID; `holdfast key list` lists all keys",
         )
         .exit(Exit::Denied),
-"ExpiredToken" | "InvalidToken" => Failure::new("the temporary key has expired, or its token is wrong", "get a new one, and set AWS_SESSION_TOKEN with its id and secret").exit(Exit::Denied),
+        "ExpiredToken" | "InvalidToken" => Failure::new(
+            "the temporary key has expired, or its token is wrong",
+            "get a new one, and set AWS_SESSION_TOKEN with its id and secret",
+        )
+        .exit(Exit::Denied),
         "SignatureDoesNotMatch" => Failure::new(
             "the cluster refuses the signature: the secret or the region is wrong",
             "check AWS_SECRET_ACCESS_KEY and AWS_REGION",

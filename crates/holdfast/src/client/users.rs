@@ -39,7 +39,7 @@ pub async fn set_key_user(args: &KeyUserArgs, out: &mut Printer) -> Result<(), F
     let key = if args.none {
         rest.delete(&path).await?
     } else {
-        put(&rest, &path, json!({ "user": args.user })).await?
+        rest.put_json(&path, &json!({ "user": args.user })).await?
     };
     out.line(
         format!("{} belongs to {}", args.id, text(&key, "user").unwrap_or("no user")),
@@ -94,9 +94,11 @@ pub async fn bucket_owner(args: BucketOwnerArgs, json: bool) -> Result<(), Failu
                 "clients can then make objects of hf://{name} public, and earlier ACLs of objects count again"
             ))?;
         }
-        put(&rest, &path, json!({ "object_ownership": ownership.name() })).await?
+        rest.put_json(&path, &json!({ "object_ownership": ownership.name() }))
+            .await?
     } else if args.none || args.user.is_some() {
-        put(&rest, &path, json!({ "user": args.user.unwrap_or_default() })).await?
+        rest.put_json(&path, &json!({ "user": args.user.unwrap_or_default() }))
+            .await?
     } else {
         rest.get(&path, &[]).await?
     };
@@ -115,9 +117,4 @@ pub fn acls_in_words(bucket: &Value) -> String {
         Some(name) if bucket["public_acl"] == true => format!("on ({name}), and that of the bucket is PUBLIC"),
         Some(name) => format!("on ({name}), so objects may be public"),
     }
-}
-
-async fn put(rest: &RestClient, path: &[&str], fields: Value) -> Result<Value, Failure> {
-    rest.put(path, fields.to_string().into_bytes(), "application/json")
-        .await
 }

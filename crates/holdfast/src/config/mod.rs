@@ -77,6 +77,8 @@ pub struct ServerConfig {
     pub tls_auto: bool,
     /// `None`: accepted, with a warning.
     pub secrets_without_tls: Option<bool>,
+    pub master_key_file: Option<PathBuf>,
+    pub lifecycle_day_ms: u64,
     /// `None`: the cluster's own.
     pub admin_token: Option<String>,
     /// `None`: the cluster's own.

@@ -7,6 +7,7 @@ use holdfast_api::serve::TlsFiles;
 use holdfast_core::bucket::{AccessKey, KeyState};
 use holdfast_node::client::is_valid_key_id;
 use holdfast_node::runtime::{GcSettings, RepairIntervals, RootKey};
+use holdfast_s3::lifecycle::DAY_MS;
 use holdfast_s3::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
@@ -71,6 +72,10 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         tls,
         tls_auto: settings.tls_auto == Some(true),
         secrets_without_tls: settings.secrets_without_tls,
+        master_key_file: settings.master_key_file.clone(),
+        lifecycle_day_ms: settings
+            .unsafe_lifecycle_day_s
+            .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
             .map(|(id, secret)| RootKey { id, secret }),

@@ -17,7 +17,18 @@ impl NodeSettings {
             *secret = Some(secret_file::read(path)?);
             warnings.extend(secret_file::open_to_others(path));
         }
-        let read_later = [&self.token_file, &self.cluster_secret_file, &self.tls_key];
+        if let Some(Err(error)) = self.master_key_file.as_deref().map(holdfast_api::MasterKey::read_all) {
+            return Err(Failure::usage(
+                error.to_string(),
+                "copy the file of another node, or make the first key with `openssl rand -hex 32`",
+            ));
+        }
+        let read_later = [
+            &self.token_file,
+            &self.cluster_secret_file,
+            &self.tls_key,
+            &self.master_key_file,
+        ];
         warnings.extend(
             read_later
                 .into_iter()

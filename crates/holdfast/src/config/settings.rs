@@ -175,6 +175,15 @@ pub struct NodeSettings {
     /// [default: they may, with a warning]
     #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub secrets_without_tls: Option<bool>,
+    /// File with the master key of encrypted objects, the same on all nodes and gateways [default: the
+    /// cluster stores one on its own disks]
+    #[arg(
+        long,
+        env = "HOLDFAST_MASTER_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
+    pub master_key_file: Option<PathBuf>,
     /// File with the administrator's token. It goes before --admin-token
     #[arg(
         long,
@@ -272,6 +281,14 @@ pub struct NodeSettings {
     /// that are still reading it [default: 3600]
     #[arg(long, env = "HOLDFAST_DEAD_WAIT_S", value_name = "SECONDS", help_heading = "Disk")]
     pub dead_wait_s: Option<u64>,
+    /// Only for tests: a day of lifecycle rules has this many seconds, so objects are DELETED early
+    #[arg(
+        long,
+        env = "HOLDFAST_UNSAFE_LIFECYCLE_DAY_S",
+        value_name = "SECONDS",
+        help_heading = "Disk"
+    )]
+    pub unsafe_lifecycle_day_s: Option<u64>,
     /// Seconds between two comparisons of this node's copies with those of another node [default:
     /// 60]
     #[arg(
@@ -391,6 +408,8 @@ impl NodeSettings {
             first_secret_key: self.first_secret_key.or(other.first_secret_key),
             unsafe_no_sync: self.unsafe_no_sync.or(other.unsafe_no_sync),
             disk_lost: self.disk_lost.or(other.disk_lost),
+            master_key_file: self.master_key_file.or(other.master_key_file),
+            unsafe_lifecycle_day_s: self.unsafe_lifecycle_day_s.or(other.unsafe_lifecycle_day_s),
             dead_wait_s: self.dead_wait_s.or(other.dead_wait_s),
             compare_every_s: self.compare_every_s.or(other.compare_every_s),
             scrub_every_s: self.scrub_every_s.or(other.scrub_every_s),

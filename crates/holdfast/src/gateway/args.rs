@@ -92,6 +92,15 @@ pub struct GatewayArgs {
     /// [default: they may, with a warning]
     #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
     pub secrets_without_tls: Option<bool>,
+    /// File with the master key of encrypted objects, the same on all nodes and gateways [default: the
+    /// cluster stores one on its own disks]
+    #[arg(
+        long,
+        env = "HOLDFAST_MASTER_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Security"
+    )]
+    pub master_key_file: Option<PathBuf>,
     /// File with the administrator's token. It goes before --admin-token
     #[arg(
         long,
@@ -170,6 +179,7 @@ impl GatewayArgs {
             tls_cert: self.tls_cert.clone(),
             tls_key: self.tls_key.clone(),
             secrets_without_tls: self.secrets_without_tls,
+            master_key_file: self.master_key_file.clone(),
             admin_token_file: self.admin_token_file.clone(),
             admin_token: self.admin_token.clone(),
             connections_max: self.connections_max,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use holdfast_api::serve::{ApiConfig, ApiLimits, Frontends, ShutdownSignal, TlsReloader};
+use holdfast_s3::lifecycle::DAY_MS;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -33,6 +34,9 @@ pub fn run(
             "INSECURE: the admin token and sign-ins are accepted over plain HTTP. Use TLS, refuse them with \
              --secrets-without-tls=false, or trust this network with --secrets-without-tls"
         );
+    }
+    if config.lifecycle_day_ms != DAY_MS {
+        warn!("UNSAFE: lifecycle rules delete objects early. Remove --unsafe-lifecycle-day-s unless this is a test");
     }
     let is_json = config.log_format == LogFormat::Json;
     machine::check_clock()?;
@@ -70,6 +74,8 @@ pub fn api_config(
         base_domains: config.base_domains.clone(),
         admin_token,
         secrets_without_tls: config.secrets_without_tls,
+        master_key_file: config.master_key_file.clone(),
+        lifecycle_day_ms: config.lifecycle_day_ms,
         root_key_id: Some(root_key_id),
         tls: config.tls.clone(),
         limits: ApiLimits {

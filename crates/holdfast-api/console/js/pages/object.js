@@ -1,7 +1,7 @@
 // One object: content, metadata, replicas and chunks.
 
 import { ask, at, get, metaOf, previewOf } from "../api.js";
-import { confirm, empty, facts, h, put, state, table } from "../dom.js";
+import { confirm, empty, facts, h, meter, put, state, table } from "../dom.js";
 import { bytes, count, counted, leaf, when } from "../format.js";
 import { live, member, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
@@ -10,6 +10,7 @@ import { go, paths } from "../router.js";
 import { copyAs, shareForm } from "../share.js";
 
 const CHECKSUMS = /^x-amz-checksum-/;
+const SSE = "x-amz-server-side-encryption";
 const PLAIN = /^(cache-control|content-(disposition|encoding|language)|expires)$/;
 
 export async function show(main, { name, query, session, signal }) {
@@ -84,6 +85,7 @@ function aboutOf(version) {
     ["Size", version.size < 1024 ? bytes(version.size) : `${bytes(version.size)} (${count(version.size)} bytes)`],
     ["Type", version.headers["content-type"]],
     ["Modified", when(version.modified)],
+    ["Encrypted by", version.headers[`${SSE}-customer-algorithm`] ? "the client's key" : version.headers[`${SSE}-aws-kms-key-id`] ?? (version.headers[SSE] && "the cluster's key")],
     ["ETag", h("code", {}, version.etag)],
     ...headers.filter(([name]) => CHECKSUMS.test(name)).map(([name, value]) => [name.replace(CHECKSUMS, "").toUpperCase(), h("code", {}, value)]),
     ...headers.filter(([name]) => PLAIN.test(name)),
@@ -138,11 +140,8 @@ function body(told) {
     for (const home of chunk.homes || []) perNode.set(home.name, (perNode.get(home.name) || 0) + 1);
   }
   const most = Math.max(...perNode.values(), 1);
-  const shares = [...perNode].sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true })).map(([node, chunks]) => {
-    const bar = h("i");
-    bar.style.width = `${(chunks / most) * 100}%`;
-    return [h("a", { href: paths.node(node) }, node), h("div", { class: "meter" }, bar), count(chunks)];
-  });
+  const shares = [...perNode].sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true })).map(([node, chunks]) =>
+    [h("a", { href: paths.node(node) }, node), meter(chunks / most), count(chunks)]);
   return h("div", { class: "stack" },
     h("p", {}, `${counted(told.chunks_in_all, "chunk")} in ${counted(told.parts, "part")}, each on its own nodes`,
       told.next ? `; of the first ${count(told.chunks.length)}:` : ":"),

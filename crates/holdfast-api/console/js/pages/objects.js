@@ -20,7 +20,7 @@ export async function show(main, { name, query, signal }) {
   const access = h("a", { class: "button", href: paths.access(name), hidden: true }, "Access");
   get(`/v1/buckets/${encodeURIComponent(name)}/policy`, {}, signal).then((told) => {
     access.hidden = false;
-    access.after(h("a", { class: "button", href: `${paths.bucket(name)}/web` }, "Web"));
+    access.after(...["Rules", "Web"].map((page) => h("a", { class: "button", href: `${paths.bucket(name)}/${page.toLowerCase()}` }, page)));
     if (told.public) access.before(h("span", { class: "tag watch" }, "public"));
   }).catch((problem) => { access.hidden = problem.status === 403; });
   const remove = h("button", { type: "button", class: "danger", hidden: true, on: { click: () => confirmRemoval() } });

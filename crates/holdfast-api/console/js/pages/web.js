@@ -1,9 +1,7 @@
 // The website and the CORS rules of a bucket. Only the Access page makes it public.
 
-import { get, send } from "../api.js";
-import { confirm, field, h, put, table } from "../dom.js";
-import { problemSheet, say } from "../notice.js";
-import { policyInput } from "../policy.js";
+import { showConfigurations } from "../configurations.js";
+import { field, h, table } from "../dom.js";
 import { paths } from "../router.js";
 
 function website({ configuration: now = {}, url, public: isPublic }, name, form) {
@@ -29,29 +27,9 @@ function cors({ configuration: now }, name, form) {
   form("Add the rule", () => [...rules, rule()], h("div", { class: "row" }, field("Origin", origin), field("Methods", methods)))];
 }
 
-export async function show(main, { name, signal }) {
-  async function section(kind, title, content) {
-    const path = `/v1/buckets/${encodeURIComponent(name)}/configurations/${kind}`;
-    const sheet = h("section", { class: "sheet stack", "aria-label": title });
-    const asked = h("div");
-    const change = (method, body) => {
-      sheet.append(put(asked, h("p", { role: "status" }, "Saving…")));
-      return send(method, path, body).then(draw).then(() => say(`${title}: ${body ? "saved" : "removed"}.`), (problem) => put(asked, problemSheet(problem)));
-    };
-    const form = (button, wanted, fields) => h("form", { class: "stack", on: { submit: (event) => {
-      event.preventDefault();
-      change("PUT", { configuration: wanted() });
-    } } }, fields, h("div", {}, h("button", {}, button)));
-    const remove = () => sheet.append(put(asked, confirm({
-      question: `${title} of ${name}: remove?`, detail: "Public files stay public.", word: name, button: "Remove", act: () => change("DELETE"),
-    })));
-    function draw(now) {
-      const text = policyInput(JSON.stringify(now.configuration));
-      return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && h("button", { class: "danger", on: { click: remove } }, "Remove…")),
-        content(now, name, form), h("details", {}, h("summary", {}, "Edit all of it"), form("Replace", () => text.value, field("JSON or XML", text))));
-    }
-    return get(path, {}, signal).then(draw, problemSheet);
-  }
-  const sheets = await Promise.all([section("website", "Website", website), section("cors", "CORS", cors)]);
-  if (!signal.aborted) put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), " / Web")), sheets);
-}
+const removal = "Public files stay public.";
+
+export const show = (main, here) => showConfigurations(main, here, [
+  { kind: "website", title: "Website", content: website, removal },
+  { kind: "cors", title: "CORS", content: cors, removal },
+]);

@@ -258,7 +258,8 @@ pub(in super::super) async fn read(
         .await?;
     let found = opened.object().get(WantedBodies::Newest).await?;
     let bucket = opened.bucket;
-    let (version, manifest) = (&found.version, found.manifest()?);
+    // A grant opens no sealed chunk, so an encrypted object goes through one node.
+    let (version, manifest) = (&found.version, found.manifest()?.filter(|_| !found.is_sealed()));
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {

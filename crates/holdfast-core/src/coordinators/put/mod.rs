@@ -147,8 +147,8 @@ impl PutOp {
         step.wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
-    /// Issues a dot above all that was seen. That of an expiry lies right above what its job has read, so
-    /// that every later write outranks it. No node may use so old a tick, so its actor is the request itself.
+    /// Issues a dot above all that was seen. An expiry takes the highest tick that its job has read: one
+    /// more could tie with the next write, and hide it. No node may use so old a tick, so its actor is the request.
     fn new_dot(
         &self,
         step: &mut CoordinatorStep<'_>,
@@ -156,7 +156,7 @@ impl PutOp {
         own: &mut Context,
     ) -> Result<Dot, NotBegun> {
         if self.request.is_expiry {
-            let tick = Tick(own.tick_max().0.saturating_add(1));
+            let tick = own.tick_max().max(Tick(1));
             return Ok(Dot {
                 actor: ActorId(self.request.id.0 as u64),
                 life: tick,

@@ -3,6 +3,10 @@
 
 use holdfast_s3::configuration::BucketConfiguration;
 use holdfast_s3::cors::CorsRules;
+use holdfast_s3::encryption::BucketEncryption;
+use holdfast_s3::lifecycle::LifecycleRules;
+use holdfast_s3::notification::NotificationRules;
+use holdfast_s3::quota::Quota;
 use holdfast_s3::website::{self, PageRequest, Website};
 
 use super::assert_well_formed;
@@ -13,6 +17,14 @@ const CORS: &str = r#"[{"AllowedOrigins": ["https://*.example.org"], "AllowedMet
     "AllowedHeaders": ["x-amz-*"], "ExposeHeaders": ["ETag"], "MaxAgeSeconds": 5, "ID": "uploads of the shop"}]"#;
 const WEBSITE: &str = r#"{"IndexDocument": {"Suffix": "index.html"}, "ErrorDocument": {"Key": "the error page"},
     "RoutingRules": [{"Condition": {"KeyPrefixEquals": "old"}, "Redirect": {"ReplaceKeyPrefixWith": "", "HttpRedirectCode": "307"}}]}"#;
+const LIFECYCLE: &str = r#"[{"ID": "old logs", "Status": "Enabled", "Expiration": {"Days": 30},
+    "Filter": {"And": {"Prefix": "logs/", "Tags": [{"Key": "a", "Value": "b"}], "ObjectSizeLessThan": 99}}},
+    {"Status": "Disabled", "Prefix": "", "Expiration": {"Date": "2030-01-31T00:00:00Z"},
+    "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 7}}]"#;
+const ENCRYPTION: &str = r#"[{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "photos"},
+    "BucketKeyEnabled": true, "BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]}}]"#;
+const NOTIFICATION: &str = r#"[{"QueueArn": "arn:aws:sqs:::thumbnails", "Events": ["s3:ObjectCreated:*"],
+    "Filter": {"Key": {"FilterRules": [{"Name": "suffix", "Value": ".jpg"}]}}}]"#;
 
 fn survives_storing<T: BucketConfiguration>(random: &mut Mutator, json: &str) -> bool {
     let (kind, xml) = (T::KIND, T::KIND.document_of(json).unwrap());
@@ -44,7 +56,12 @@ fn configurations() {
 }
 
 fn documents(random: &mut Mutator) -> bool {
-    survives_storing::<CorsRules>(random, CORS) | survives_storing::<Website>(random, WEBSITE)
+    survives_storing::<CorsRules>(random, CORS)
+        | survives_storing::<Website>(random, WEBSITE)
+        | survives_storing::<LifecycleRules>(random, LIFECYCLE)
+        | survives_storing::<BucketEncryption>(random, ENCRYPTION)
+        | survives_storing::<NotificationRules>(random, NOTIFICATION)
+        | survives_storing::<Quota>(random, r#"{"Bytes": 2000, "Objects": 3}"#)
 }
 
 fn preflight(random: &mut Mutator) -> bool {

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::SystemTime;
 
+use holdfast_s3::encryption::KMS_KEY_HEADER;
 use rusty_s3::Method;
 
 use crate::client::direct::checksum::{crc_of_range, has_etag};
@@ -31,6 +32,8 @@ struct ObjectHead {
     mtime: Option<SystemTime>,
     crc: Option<String>,
     etag: String,
+    /// Its ETag is not an MD5, so a copy may have another one.
+    has_named_key: bool,
 }
 
 /// Both must have the same length.
@@ -71,11 +74,12 @@ async fn head_of(s3: &S3Client, object: &HfUri) -> Result<ObjectHead, Failure> {
             .filter(|crc| !crc.contains('-'))
             .map(str::to_owned),
         etag: header("etag").unwrap_or_default().trim_matches('"').to_owned(),
+        has_named_key: header(KMS_KEY_HEADER).is_some(),
     })
 }
 
 /// Compares two objects of the same length. The ETags decide, unless one is that of an upload in
-/// parts: its copy has another ETag.
+/// parts or of SSE-KMS: its copy has another ETag.
 pub async fn is_copy(
     s3: &S3Client,
     from: &HfUri,
@@ -85,10 +89,13 @@ pub async fn is_copy(
     by: CompareBy,
 ) -> Result<bool, Failure> {
     let has_parts = |object: &FileInfo| object.etag.contains('-');
-    if source.etag == target.etag || !(has_parts(source) || has_parts(target)) {
-        return Ok(source.etag == target.etag);
+    if source.etag == target.etag {
+        return Ok(true);
     }
     let (original, copy) = (head_of(s3, from).await?, head_of(s3, to).await?);
+    if !(has_parts(source) || has_parts(target) || original.has_named_key || copy.has_named_key) {
+        return Ok(false);
+    }
     if original.crc.is_some() {
         return Ok(original.crc == copy.crc);
     }

@@ -1,0 +1,33 @@
+//! Encrypts bodies before they reach the cluster (decision 30). The core stores, copies and repairs
+//! sealed bytes, and needs no key for that.
+//!
+//! ```text
+//! master key ─ wraps ─► cluster keys ─► named key ─┬─► object key ─► key of a part ─► blocks
+//!                                 customer's key ──┘
+//! ```
+
+pub(crate) mod blocks;
+pub(crate) mod keyring;
+mod master_key;
+pub(crate) mod object_key;
+
+pub use master_key::{MasterKey, MasterKeyError};
+
+use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
+
+type SecretKey = [u8; 32];
+
+/// A key for one purpose, from which its parent cannot be computed.
+fn derive(parent: &SecretKey, purpose: &str, detail: &[u8]) -> SecretKey {
+    blake3::Hasher::new_keyed(parent)
+        .update(purpose.as_bytes())
+        .update(&[0])
+        .update(detail)
+        .finalize()
+        .into()
+}
+
+/// The caller must use no nonce twice.
+fn cipher(key: &SecretKey) -> LessSafeKey {
+    LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("AES-256 takes any 32 bytes"))
+}

@@ -1,0 +1,30 @@
+//! Work that nodes do for buckets without a client: expiring objects, and delivering events.
+//!
+//! Each bucket and each webhook falls to one of the nodes that are up. While nodes disagree on who
+//! is up, two may do the same work. That repeats a deletion or an event, and loses nothing.
+
+mod delivery;
+mod lifecycle;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+
+use crate::operations::Backend;
+
+/// The jobs run until the result is dropped. A gateway has none.
+pub(crate) fn start(backend: &Arc<Backend>) -> JoinSet<()> {
+    let mut jobs = JoinSet::new();
+    if let Some(node) = backend.server.node().and_then(|node| node.running()) {
+        jobs.spawn(lifecycle::run(backend.clone(), node.registry_changes()));
+        jobs.spawn(delivery::run(backend.clone(), node.registry_changes()));
+    }
+    jobs
+}
+
+/// Whether the work of this name falls to this node, by rendezvous hashing.
+fn is_mine(backend: &Backend, work: &str) -> bool {
+    let view = backend.server.view();
+    let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
+    up.max_by_key(|node| <[u8; 32]>::from(blake3::hash(format!("{node} {work}").as_bytes()))) == Some(view.node)
+}

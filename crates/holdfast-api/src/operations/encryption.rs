@@ -1,0 +1,144 @@
+//! Finds the key of a write, an upload or a read. Every body passes here, so a bucket's default
+//! encryption holds for all front ends.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use holdfast_core::ids::UploadId;
+use holdfast_core::request::{UploadInfo, UploadPart};
+use holdfast_core::sealed::SEALED_HEADER;
+use holdfast_node::random::unique_id;
+use holdfast_s3::checksum::UploadChecksum;
+use holdfast_s3::encryption::{BucketEncryption, CUSTOMER_ALGORITHM_HEADER, Encryption, SSE_HEADER};
+use holdfast_s3::object_headers;
+
+use super::{BackendResult, BucketFeature, FoundObject, ObjectRef, OperationError};
+use crate::encryption::object_key::{BodyKey, WHOLE};
+
+/// The id of an encrypted upload ends in these bits. So the parts of other uploads need no read of
+/// their upload, and no outdated row of a bucket lets a part go unencrypted.
+const ENCRYPTED_UPLOAD: u32 = 0x5EA1_ED00;
+/// Beyond this number, all uploads are read again.
+const UPLOADS_KEPT_MAX: usize = 1_024;
+
+type Headers = Vec<(String, String)>;
+
+/// What uploads say of their encryption, which never changes. Reading an upload reads all its parts.
+#[derive(Default)]
+pub(super) struct EncryptedUploads(Mutex<HashMap<UploadId, Headers>>);
+
+impl EncryptedUploads {
+    fn lock(&self) -> MutexGuard<'_, HashMap<UploadId, Headers>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn keep(&self, id: UploadId, mut headers: Headers) -> Headers {
+        headers.retain(|(name, _)| name == SEALED_HEADER || name.starts_with(SSE_HEADER));
+        let mut kept = self.lock();
+        if kept.len() >= UPLOADS_KEPT_MAX {
+            kept.clear();
+        }
+        kept.insert(id, headers.clone());
+        headers
+    }
+}
+
+pub(super) fn is_sealed(headers: &[(String, String)]) -> bool {
+    object_headers::get(headers, SEALED_HEADER).is_some()
+}
+
+impl ObjectRef<'_> {
+    /// The key for a new object, by the request or else by the bucket.
+    pub(super) async fn new_key(self) -> BackendResult<Option<Arc<BodyKey>>> {
+        let Self { backend, bucket, .. } = self;
+        let of_bucket = backend.rules_of::<BucketEncryption>(bucket).await?;
+        let Some(encryption) = self.encryption.or_else(|| of_bucket.as_ref()?.by_default.as_ref()) else {
+            return Ok(None);
+        };
+        if matches!(encryption, Encryption::CustomerKey(_))
+            && of_bucket.as_ref().is_some_and(|rule| rule.blocks_customer_keys)
+        {
+            return Err(OperationError::Denied(
+                "the bucket's encryption configuration blocks SSE-C".into(),
+            ));
+        }
+        let key = Box::pin(BodyKey::new(&backend.keyring, encryption)).await?;
+        Box::pin(backend.use_feature(bucket, BucketFeature::Encryption)).await?;
+        Ok(Some(Arc::new(key)))
+    }
+
+    /// The id for a new upload. Its key is added to its headers.
+    pub(super) async fn new_upload_id(self, headers: &mut Headers) -> BackendResult<UploadId> {
+        let Some(key) = self.new_key().await? else {
+            return Ok(UploadId(unique_id()));
+        };
+        let id = UploadId(unique_id() << 32 | u128::from(ENCRYPTED_UPLOAD));
+        headers.extend(self.backend.encrypted_uploads.keep(id, key.headers.clone()));
+        Ok(id)
+    }
+
+    /// The headers that say how an upload is encrypted.
+    pub(crate) async fn upload_encryption(self, id: UploadId) -> BackendResult<Headers> {
+        if id.0 as u32 != ENCRYPTED_UPLOAD {
+            return Ok(Vec::new());
+        }
+        let uploads = &self.backend.encrypted_uploads;
+        if let Some(headers) = uploads.lock().get(&id) {
+            return Ok(headers.clone());
+        }
+        Ok(uploads.keep(id, Box::pin(self.read_upload(id)).await?.0.headers))
+    }
+
+    /// The key of a version or an upload. Fails if the client must send it, and has not.
+    pub(super) async fn stored_key(self, headers: &[(String, String)]) -> BackendResult<Option<Arc<BodyKey>>> {
+        if self.encryption.is_none() && !is_sealed(headers) {
+            return Ok(None);
+        }
+        Ok(
+            Box::pin(BodyKey::stored(&self.backend.keyring, headers, self.encryption))
+                .await?
+                .map(Arc::new),
+        )
+    }
+
+    /// Makes a version's body and checksums readable.
+    pub async fn unlock(self, mut found: FoundObject) -> BackendResult<FoundObject> {
+        found.key = self.stored_key(&found.version.content.headers).await?;
+        if let Some(key) = &found.key {
+            key.toggle_checksum(WHOLE, &mut found.version.content.headers);
+        }
+        Ok(found)
+    }
+
+    /// An upload with the checksums of its parts, and its key. As in AWS, a customer need not send
+    /// the key unless the upload has a checksum. The parts then show none.
+    pub(super) async fn unlocked_upload(self, id: UploadId) -> BackendResult<UnlockedUpload> {
+        let (info, mut parts) = self.read_upload(id).await?;
+        let is_locked = self.encryption.is_none()
+            && object_headers::get(&info.headers, CUSTOMER_ALGORITHM_HEADER).is_some()
+            && UploadChecksum::stored(&info.headers).is_none();
+        let key = if is_locked {
+            None
+        } else {
+            self.stored_key(&info.headers).await?
+        };
+        for part in &mut parts {
+            part.checksums.retain(|_| !is_locked);
+            key.iter()
+                .for_each(|key| key.toggle_checksum(part.part, &mut part.checksums));
+        }
+        Ok(UnlockedUpload {
+            info,
+            parts,
+            key,
+            shows_checksums: !is_locked,
+        })
+    }
+}
+
+pub(super) struct UnlockedUpload {
+    pub(super) info: UploadInfo,
+    pub(super) parts: Vec<UploadPart>,
+    pub(super) key: Option<Arc<BodyKey>>,
+    pub(super) shows_checksums: bool,
+}

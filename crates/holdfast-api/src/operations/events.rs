@@ -1,0 +1,168 @@
+//! The queue of events that wait for their webhooks. It is a bucket that no client can name, so it
+//! is copied, repaired and moved like any other.
+//!
+//! **Invariant**: a write is acknowledged only after its events are. A write without an answer may
+//! lack them until its client tries again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use holdfast_core::bucket::Bucket;
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::Tick;
+use holdfast_core::record::Version;
+use holdfast_core::request::{PutValue, ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_node::client::CreateBucket;
+use holdfast_node::random::unique_id;
+use holdfast_s3::notification::{EventName, NotificationRule, NotificationRules, ObjectEvent};
+
+use super::list::visible_in;
+use super::{Backend, BackendResult, BucketFeature, ObjectRef, OperationError};
+use crate::clock::now_ms;
+use crate::webhooks;
+
+pub(super) const QUEUE_BUCKET: &str = "_events";
+/// The message is a header, so that one listing reads many.
+const MESSAGE_HEADER: &str = "holdfast-event";
+
+pub(crate) struct QueuedEvent {
+    /// `WEBHOOK/MILLISECONDS-ID`.
+    pub(crate) key: String,
+    pub(crate) queued_ms: u64,
+    pub(crate) message: String,
+}
+
+/// The keys of a webhook's events from this time on come after this one.
+pub(crate) fn queue_position(webhook: &str, at_ms: u64) -> String {
+    format!("{webhook}/{at_ms:015}")
+}
+
+impl Backend {
+    /// Must have succeeded before the first webhook is stored.
+    pub(crate) async fn prepare_event_queue(&self) -> BackendResult<()> {
+        self.client.create_bucket(QUEUE_BUCKET, CreateBucket::default()).await?;
+        Ok(())
+    }
+
+    async fn event_queue(&self) -> BackendResult<Arc<Bucket>> {
+        Ok(self.client.bucket(QUEUE_BUCKET).await?.ok_or(ReadFault::Damaged)?)
+    }
+
+    /// A page of a webhook's events, and the key after which the next one begins.
+    pub(crate) async fn queued_events(
+        &self,
+        webhook: &str,
+        after: &str,
+    ) -> BackendResult<(Vec<QueuedEvent>, Option<String>)> {
+        let page = self
+            .page_of_keys(&*self.event_queue().await?, &format!("{webhook}/"), after)
+            .await?;
+        let events = visible_in(&page).map(|object| QueuedEvent {
+            key: object.key.to_owned(),
+            queued_ms: object.modified_ms,
+            message: object.header(MESSAGE_HEADER).unwrap_or_default().to_owned(),
+        });
+        Ok((events.collect(), page.next.clone()))
+    }
+
+    pub(crate) async fn forget_event(&self, event: &QueuedEvent) -> BackendResult<()> {
+        self.write_queue(&event.key, PutValue::Deletion).await
+    }
+
+    async fn write_queue(&self, key: &str, value: PutValue) -> BackendResult<()> {
+        let queue = self.event_queue().await?;
+        let entry = self.object(&queue, key);
+        entry.write(value, entry.write_options("", "", None)).await.map(drop)
+    }
+}
+
+impl ObjectRef<'_> {
+    pub(super) async fn announce_version(self, name: EventName, version: &Version) -> BackendResult<()> {
+        self.announce(
+            name,
+            version.dot.tick,
+            Some((version.content.size, &version.content.etag)),
+        )
+        .await
+    }
+
+    /// Queues an event for each rule that wants it. `content` is size and ETag.
+    pub(super) async fn announce(self, name: EventName, tick: Tick, content: Option<(u64, &str)>) -> BackendResult<()> {
+        if !BucketFeature::Events.is_in(self.bucket) {
+            return Ok(());
+        }
+        let queue_all = Box::pin(async {
+            let rules = self.backend.rules_of::<NotificationRules>(self.bucket).await?;
+            let mut queued = Vec::new();
+            for rule in rules.as_ref().map_or(&[][..], |rules| &rules.0) {
+                queued.extend(
+                    rule.applies_to(name, self.key)
+                        .then(|| self.queue(rule, name, tick, content)),
+                );
+            }
+            try_join_all(queued).await.map(drop)
+        });
+        // The object has changed, whatever has become of its event.
+        queue_all.await.map_err(|error| {
+            let fault = if let OperationError::Write(error) = error {
+                error.fault
+            } else {
+                WriteFault::Overloaded
+            };
+            WriteError {
+                state: StateChange::Unknown,
+                fault,
+            }
+            .into()
+        })
+    }
+
+    async fn queue(
+        self,
+        rule: &NotificationRule,
+        name: EventName,
+        tick: Tick,
+        content: Option<(u64, &str)>,
+    ) -> BackendResult<()> {
+        let Self {
+            backend,
+            bucket,
+            key,
+            caller,
+            ..
+        } = self;
+        if !webhooks::exists(&backend.client, &rule.webhook).await? {
+            return Ok(());
+        }
+        let (id, at_ms) = (format!("{:032X}", unique_id()), now_ms());
+        let message = rule.message(&ObjectEvent {
+            name,
+            id: &id,
+            at_ms,
+            region: &backend.region,
+            principal: caller.map_or("holdfast", |caller| &caller.principal),
+            address: caller
+                .and_then(|caller| caller.source.address)
+                .map(|address| address.to_canonical().to_string())
+                .unwrap_or_default(),
+            bucket: &bucket.name,
+            owner: backend.owner_id(&bucket.access.ownership),
+            key,
+            content,
+            sequence: tick.0,
+        });
+        let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));
+        let headers = vec![(MESSAGE_HEADER.to_owned(), message)];
+        backend
+            .write_queue(
+                &key,
+                PutValue::Object {
+                    etag: id,
+                    headers,
+                    body: StoredBody::Inline(Bytes::new()),
+                },
+            )
+            .await
+    }
+}

@@ -1,0 +1,167 @@
+//! Webhooks: list, set, test and delete them.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use http::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
+
+use super::buckets::document;
+use super::json::{SortedJson, Success, time};
+use super::problem_responses::{AnyConflict, BadRequest, NoSuchName, NotThisNode, ReadFaults, WriteFaults};
+use super::roles::NameInPath;
+use super::{App, By};
+use crate::clock::now_ms;
+use crate::operations::{Backend, Caller};
+use crate::problem::{ApiResult, Problem};
+use crate::webhooks::{self, Webhook};
+
+/// A webhook without its secrets
+#[derive(Serialize, ToSchema)]
+struct WebhookSummary {
+    name: String,
+    /// By this a bucket's notification configuration names it
+    arn: String,
+    /// Scheme, host and port of its URL
+    origin: String,
+    /// Events in its queue. Counting stops at 1,000
+    waiting: usize,
+    /// Counting has stopped
+    more_waiting: bool,
+    /// When the oldest of them was queued
+    #[schema(format = DateTime)]
+    waiting_since: Option<String>,
+}
+
+/// All webhooks, or the one that was set or tested
+#[derive(Serialize, ToSchema)]
+pub(super) struct WebhookList {
+    status: Success,
+    webhooks: Vec<WebhookSummary>,
+}
+
+type WebhookAnswer = ApiResult<SortedJson<WebhookList>>;
+
+const WAITING_COUNTED_MAX: usize = 1_000;
+
+async fn answer(backend: &Backend, all: Vec<(String, Webhook)>) -> WebhookAnswer {
+    let mut webhooks = Vec::new();
+    for (name, webhook) in all {
+        let (mut waiting, mut next) = (Vec::new(), Some(String::new()));
+        while let Some(after) = next.filter(|_| waiting.len() < WAITING_COUNTED_MAX) {
+            let (events, last) = backend.queued_events(&name, &after).await?;
+            waiting.extend(events.iter().map(|event| event.queued_ms));
+            next = last;
+        }
+        webhooks.push(WebhookSummary {
+            arn: format!("arn:aws:sqs:::{name}"),
+            origin: webhook.origin(),
+            waiting: waiting.len().min(WAITING_COUNTED_MAX),
+            more_waiting: waiting.len() >= WAITING_COUNTED_MAX,
+            waiting_since: waiting.first().copied().map(time),
+            name,
+        });
+    }
+    Ok(SortedJson(WebhookList {
+        status: Success::Success,
+        webhooks,
+    }))
+}
+
+async fn existing(backend: &Backend, caller: &Caller) -> ApiResult<Vec<(String, Webhook)>> {
+    caller.require_operator()?;
+    backend.require_node("webhooks")?;
+    Ok(webhooks::all(&backend.client)
+        .await?
+        .into_iter()
+        .filter_map(|(name, webhook)| Some((name, webhook?)))
+        .collect())
+}
+
+async fn find(backend: &Backend, caller: &Caller, name: NameInPath) -> ApiResult<(String, Webhook)> {
+    let (all, name) = (existing(backend, caller).await?, name.checked()?);
+    let missing = || {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "no_such_webhook",
+            "no webhook has this name",
+            "see `holdfast webhook list`",
+        )
+    };
+    all.into_iter().find(|(its, _)| *its == name).ok_or_else(missing)
+}
+
+fn unusable(why: String) -> Problem {
+    Problem::bad_request(
+        format!("the webhook cannot be used: {why}"),
+        "check its URL, token and certificate, and that the nodes reach it",
+    )
+}
+
+/// List the webhooks
+#[utoipa::path(
+    get, path = "/v1/webhooks", operation_id = "list_webhooks", tag = "buckets",
+    responses((status = 200, description = "All webhooks", body = WebhookList), NotThisNode, ReadFaults)
+)]
+pub(super) async fn list(State(app): App, caller: By) -> WebhookAnswer {
+    answer(&app.backend, existing(&app.backend, &caller).await?).await
+}
+
+/// Add or replace a webhook
+///
+/// Its receiver need not be up. Events that wait go to the new address.
+#[utoipa::path(
+    put, path = "/v1/webhooks/{name}", operation_id = "set_webhook", tag = "buckets", params(NameInPath),
+    request_body = Webhook,
+    responses(
+        (status = 200, description = "The webhook", body = WebhookList),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(super) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath>, body: Body) -> WebhookAnswer {
+    caller.require_operator()?;
+    app.backend.require_node("webhooks")?;
+    let (name, webhook) = (name.checked()?, document::<Webhook>(body).await?);
+    webhook.sender().map_err(unusable)?;
+    webhooks::set(&app.backend, &name, &webhook).await?;
+    answer(&app.backend, vec![(name, webhook)]).await
+}
+
+/// Send a test event
+///
+/// This node sends S3's `s3:TestEvent`. A 400 tells why the receiver has not confirmed it.
+#[utoipa::path(
+    post, path = "/v1/webhooks/{name}/test", operation_id = "test_webhook", tag = "buckets", params(NameInPath),
+    responses(
+        (status = 200, description = "The receiver has confirmed it", body = WebhookList),
+        BadRequest, NoSuchName, NotThisNode, ReadFaults,
+    )
+)]
+pub(super) async fn test(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
+    let (name, webhook) = find(&app.backend, &caller, name).await?;
+    let message = json!({ "Service": "Holdfast", "Event": "s3:TestEvent", "Time": time(now_ms()) });
+    webhook
+        .sender()
+        .map_err(unusable)?
+        .send(message.to_string())
+        .await
+        .map_err(unusable)?;
+    answer(&app.backend, vec![(name, webhook)]).await
+}
+
+/// Delete a webhook
+///
+/// The events that wait for it are dropped, and rules that name it queue no more.
+#[utoipa::path(
+    delete, path = "/v1/webhooks/{name}", operation_id = "delete_webhook", tag = "buckets", params(NameInPath),
+    responses(
+        (status = 200, description = "An empty list", body = WebhookList),
+        BadRequest, NoSuchName, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(super) async fn delete(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
+    let (name, _) = find(&app.backend, &caller, name).await?;
+    webhooks::delete(&app.backend.client, &name).await?;
+    answer(&app.backend, Vec::new()).await
+}

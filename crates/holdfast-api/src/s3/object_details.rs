@@ -1,0 +1,113 @@
+//! The headers in which answers tell of encryption, tags and expiry.
+//!
+//! Tags and expiry are left out if they cannot be read soon. A read must not fail for them, and a
+//! write that has happened must not look like one that has not.
+
+use std::time::Duration;
+
+use holdfast_core::ids::UploadId;
+use holdfast_core::record::Version;
+use holdfast_core::request::WantedBodies;
+use holdfast_s3::encryption::{CONTEXT_HEADER, CUSTOMER_MD5_HEADER, SSE_HEADER};
+use holdfast_s3::lifecycle::LifecycleRules;
+use holdfast_s3::response::S3Response;
+use holdfast_s3::tags::{STORED_HEADER, Tags};
+use holdfast_s3::{headers, object_headers};
+use http::{HeaderMap, HeaderName};
+
+use super::dispatch::Call;
+use crate::operations::{BucketFeature, CommittedObject, ObjectRef};
+
+const TAGS_WITHIN: Duration = Duration::from_millis(500);
+
+impl Call {
+    pub(super) async fn tell_of_write(
+        &self,
+        object: ObjectRef<'_>,
+        written: &CommittedObject,
+        mut response: S3Response,
+    ) -> S3Response {
+        self.tell_of_encryption(&written.headers, response.headers_mut());
+        let tags = Tags::stored(object_headers::get(&written.headers, STORED_HEADER));
+        tell_of_expiry(
+            object,
+            written.size,
+            written.outcome.dot.tick.millis(),
+            &tags,
+            response.headers_mut(),
+        )
+        .await;
+        response
+    }
+
+    pub(super) async fn tell_of_upload(&self, object: ObjectRef<'_>, id: u128, mut response: S3Response) -> S3Response {
+        self.tell_of_encryption(
+            &object.upload_encryption(UploadId(id)).await.unwrap_or_default(),
+            response.headers_mut(),
+        );
+        response
+    }
+
+    pub(super) async fn tell_of_version(&self, object: ObjectRef<'_>, version: &Version, response: &mut HeaderMap) {
+        self.tell_of_encryption(&version.content.headers, response);
+        if object.bucket.access.features == 0 && version.content.header(STORED_HEADER).is_none() {
+            return;
+        }
+        let Ok(Ok(changed)) = tokio::time::timeout(TAGS_WITHIN, object.changed_tags()).await else {
+            return;
+        };
+        let tags = changed.of(version);
+        if !tags.0.is_empty() && object.require_reading(&self.caller, &tags).is_ok() {
+            response.insert("x-amz-tagging-count", tags.0.len().into());
+        }
+        tell_of_expiry(object, version.content.size, version.dot.tick.millis(), &tags, response).await;
+    }
+
+    pub(super) async fn tell_of_completion(
+        &self,
+        object: ObjectRef<'_>,
+        id: u128,
+        mut response: S3Response,
+    ) -> S3Response {
+        if BucketFeature::Lifecycle.is_in(object.bucket)
+            && let Ok(found) = object.get(WantedBodies::None).await
+        {
+            self.tell_of_version(object, &found.version, response.headers_mut())
+                .await;
+        }
+        self.tell_of_upload(object, id, response).await
+    }
+
+    fn tell_of_encryption(&self, stored: &[(String, String)], response: &mut HeaderMap) {
+        for (name, value) in stored.iter().filter(|(name, _)| name.starts_with(SSE_HEADER)) {
+            if let Ok(name) = HeaderName::try_from(name) {
+                headers::set(response, name, value);
+            }
+        }
+        for name in [CUSTOMER_MD5_HEADER, CONTEXT_HEADER]
+            .into_iter()
+            .filter(|_| self.encryption.is_some())
+        {
+            if let Some(value) = self.request.head.headers.get(name) {
+                response.insert(name, value.clone());
+            }
+        }
+    }
+}
+
+async fn tell_of_expiry(object: ObjectRef<'_>, size: u64, modified_ms: u64, tags: &Tags, response: &mut HeaderMap) {
+    if let Ok(Some(rules)) = object.backend.rules_of::<LifecycleRules>(object.bucket).await
+        && let Some(expiration) = object.expiration(&rules, size, modified_ms, tags)
+    {
+        expiration.write_for_object(response);
+    }
+}
+
+pub(super) async fn tell_of_abort(object: ObjectRef<'_>, created_ms: u64, mut response: S3Response) -> S3Response {
+    if let Ok(Some(rules)) = object.backend.rules_of::<LifecycleRules>(object.bucket).await
+        && let Some(expiration) = rules.of_upload(object.key, created_ms, object.backend.lifecycle_day_ms)
+    {
+        expiration.write_for_upload(response.headers_mut());
+    }
+    response
+}

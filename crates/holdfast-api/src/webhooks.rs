@@ -1,0 +1,164 @@
+//! The webhooks that receive the events of buckets.
+//!
+//! **Invariant**: only an operator names an address. The owner of a bucket names a webhook, and so
+//! cannot make a node call into its own network.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::request::ReadFault;
+use holdfast_node::client::ClusterClient;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::sts::is_name;
+use http::header::CONTENT_TYPE;
+use reqwest::{Client, Url};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::http_client::{self, with_cause};
+use crate::operations::{Backend, BackendResult};
+
+/// All webhooks by name. Only nodes can read it.
+pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
+/// Gateways learn from a setting under this prefix that a webhook exists.
+const NAMES: &str = "webhook/";
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Where events are sent
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Webhook {
+    /// Gets one POST for each event. Any status from 200 to 299 confirms it
+    #[schema(example = "https://example.org/events")]
+    url: String,
+    /// Sent as `Authorization: Bearer`
+    token: Option<String>,
+    /// The authority of the receiver's certificate, in PEM. Default: those of each node's system
+    ca: Option<String>,
+}
+
+/// `None`: the webhook is deleted, and its events are being dropped.
+pub(crate) type Webhooks = BTreeMap<String, Option<Webhook>>;
+
+pub(crate) struct WebhookSender {
+    pub(crate) webhook: Webhook,
+    http: Client,
+}
+
+impl Webhook {
+    /// Paths and queries often hold a secret, so only this is shown.
+    pub(crate) fn origin(&self) -> String {
+        Url::parse(&self.url)
+            .map(|url| url.origin().ascii_serialization())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn sender(&self) -> Result<WebhookSender, String> {
+        let url = Url::parse(&self.url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or("its URL must begin with https:// or http://")?;
+        if self
+            .token
+            .as_ref()
+            .is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic()))
+        {
+            return Err("its token must be ASCII without spaces".into());
+        }
+        let builder = http_client::builder(self.ca.as_deref(), url.scheme() == "https")?;
+        Ok(WebhookSender {
+            webhook: self.clone(),
+            http: builder.timeout(ANSWER_WITHIN).build().map_err(with_cause)?,
+        })
+    }
+}
+
+impl WebhookSender {
+    pub(crate) async fn send(&self, message: String) -> Result<(), String> {
+        let mut request = self
+            .http
+            .post(&self.webhook.url)
+            .header(CONTENT_TYPE, "application/json")
+            .body(message);
+        if let Some(token) = &self.webhook.token {
+            request = request.bearer_auth(token);
+        }
+        let status = request
+            .send()
+            .await
+            .map_err(|error| with_cause(error.without_url()))?
+            .status();
+        if status.is_success() {
+            Ok(())
+        } else {
+            Err(format!("it answers {status}"))
+        }
+    }
+}
+
+pub(crate) fn parse(stored: Option<&Arc<str>>) -> BackendResult<Webhooks> {
+    Ok(serde_json::from_str(stored.map_or("{}", |text| text)).map_err(|_| ReadFault::Damaged)?)
+}
+
+pub(crate) async fn all(client: &ClusterClient) -> BackendResult<Webhooks> {
+    parse(client.setting(WEBHOOKS_SETTING).await?.as_ref())
+}
+
+pub(crate) async fn exists(client: &ClusterClient, name: &str) -> BackendResult<bool> {
+    Ok(is_name(name) && client.setting(&[NAMES, name].concat()).await?.is_some())
+}
+
+/// Events that wait go to the new address.
+pub(crate) async fn set(backend: &Backend, name: &str, webhook: &Webhook) -> BackendResult<()> {
+    backend.prepare_event_queue().await?;
+    let stored = change(&backend.client, |all| {
+        drop(all.insert(name.to_owned(), Some(webhook.clone())))
+    })
+    .await?;
+    if stored.get(name).and_then(Option::as_ref) != Some(webhook) {
+        return Err(InvalidRequest
+            .because("All webhooks together may have 30 KiB, with their authorities.")
+            .into());
+    }
+    backend
+        .client
+        .change_setting(&[NAMES, name].concat(), |_| Some("set".into()))
+        .await?;
+    Ok(())
+}
+
+pub(crate) async fn delete(client: &ClusterClient, name: &str) -> BackendResult<()> {
+    client.change_setting(&[NAMES, name].concat(), |_| None).await?;
+    change(client, |all| drop(all.get_mut(name).map(Option::take)))
+        .await
+        .map(drop)
+}
+
+/// Forgets a deleted webhook whose events are all dropped.
+pub(crate) async fn forget(client: &ClusterClient, name: &str) -> BackendResult<()> {
+    change(client, |all| {
+        all.retain(|its, webhook| its != name || webhook.is_some())
+    })
+    .await
+    .map(drop)
+}
+
+/// An edit whose result does not fit a setting is left out.
+async fn change(client: &ClusterClient, edit: impl Fn(&mut Webhooks) + Sync) -> BackendResult<Webhooks> {
+    let edited = |stored: Option<&Arc<str>>| {
+        let mut all = parse(stored).ok()?;
+        edit(&mut all);
+        serde_json::to_string(&all)
+            .ok()
+            .filter(|text| text.len() <= SETTING_BYTES_MAX)
+            .map(Arc::from)
+    };
+    parse(
+        client
+            .change_setting(WEBHOOKS_SETTING, |stored| edited(stored).or(stored.cloned()))
+            .await?
+            .as_ref(),
+    )
+}

@@ -1,0 +1,185 @@
+//! The tags of buckets and objects.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use http::HeaderMap;
+
+use crate::configuration::{ConfigurationKind, JsonForm};
+use crate::error::ErrorCode::{InvalidTag, NoSuchTagSet};
+use crate::error::{S3Error, S3Result};
+use crate::headers;
+use crate::operation::S3Operation;
+use crate::request::S3Head;
+use crate::response::{self, S3Response};
+use crate::url::{Parameters, encode_component};
+use crate::xml::{self, Element, XmlWriter, malformed};
+
+pub const REQUEST_HEADER: &str = "x-amz-tagging";
+/// Holds the tags that a version was written with, in the form of [`REQUEST_HEADER`].
+pub const STORED_HEADER: &str = "holdfast-tags";
+const OF_OBJECT_MAX: usize = 10;
+const OF_BUCKET_MAX: usize = 50;
+/// AWS counts in units of UTF-16.
+const KEY_UNITS_MAX: usize = 128;
+const VALUE_UNITS_MAX: usize = 256;
+
+pub const BUCKET_TAGS: &ConfigurationKind = &ConfigurationKind {
+    name: "tagging",
+    get_action: "GetBucketTagging",
+    put_action: "PutBucketTagging",
+    delete_action: "PutBucketTagging",
+    title: "tags",
+    missing: Some(NoSuchTagSet),
+    root: "Tagging",
+    json: JsonForm {
+        wrapped_lists: &[("TagSet", "Tag")],
+        ..JsonForm::PLAIN
+    },
+    complete: |_| {},
+    parser: |root| Ok(Arc::new(Tags::of_root(root, OF_BUCKET_MAX)?)),
+};
+
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Tags(pub BTreeMap<String, String>);
+
+impl Tags {
+    fn checked(pairs: Vec<(String, String)>, count_max: usize) -> S3Result<Self> {
+        if pairs.len() > count_max {
+            return Err(InvalidTag.because(format!("There may be {count_max} tags at most.")));
+        }
+        let mut tags = BTreeMap::new();
+        for (key, value) in pairs {
+            let fits =
+                |text: &str, units_max| text.encode_utf16().count() <= units_max && !text.contains(char::is_control);
+            let rule = if key.is_empty() || !fits(&key, KEY_UNITS_MAX) {
+                "A tag's key must have 1 to 128 characters, and no control character."
+            } else if !fits(&value, VALUE_UNITS_MAX) {
+                "A tag's value may have 256 characters, and no control character."
+            } else if key.starts_with("aws:") {
+                "A tag's key must not begin with aws:."
+            } else if tags.insert(key.clone(), value).is_some() {
+                "Two tags have the same key."
+            } else {
+                continue;
+            };
+            return Err(InvalidTag.because(rule).with("TagKey", format_args!("{key:.128}")));
+        }
+        Ok(Self(tags))
+    }
+
+    /// Takes all elements `Tag` out of their parent.
+    pub(crate) fn take(parent: &mut Element, count_max: usize) -> S3Result<Self> {
+        let read = |mut tag: Element| {
+            let pair = (tag.take_required("Key")?, tag.take_required("Value")?);
+            tag.finish().map(|()| pair)
+        };
+        Self::checked(
+            parent.take_all("Tag").into_iter().map(read).collect::<S3Result<_>>()?,
+            count_max,
+        )
+    }
+
+    fn of_root(mut root: Element, count_max: usize) -> S3Result<Self> {
+        let tags = root.take_with("TagSet", |set| Self::take(set, count_max))?;
+        root.finish()?;
+        tags.ok_or_else(|| malformed("Tagging lacks TagSet"))
+    }
+
+    pub(crate) fn of_object(document: &[u8]) -> S3Result<Self> {
+        Self::of_root(xml::parse(document, "Tagging")?, OF_OBJECT_MAX)
+    }
+
+    /// The document to store for the element `Tags` of CreateBucket.
+    pub(crate) fn of_new_bucket(parent: &mut Element) -> S3Result<Option<String>> {
+        let tags = Self::take(parent, OF_BUCKET_MAX)?;
+        let document = XmlWriter::document("Tagging", |xml| tags.write(xml));
+        (!tags.0.is_empty())
+            .then(|| BUCKET_TAGS.document_of(&String::from_utf8_lossy(&document)))
+            .transpose()
+    }
+
+    pub fn from_headers(sent: &HeaderMap) -> S3Result<Self> {
+        headers::value(sent, REQUEST_HEADER).map_or_else(|| Ok(Self::default()), |text| Self::parse(&text))
+    }
+
+    pub fn stored(text: Option<&str>) -> Self {
+        text.and_then(|text| Self::parse(text).ok()).unwrap_or_default()
+    }
+
+    fn parse(text: &str) -> S3Result<Self> {
+        let pairs = Parameters::parse(Some(text))
+            .map_err(|_| S3Error::invalid_argument(REQUEST_HEADER, text, "must be KEY=VALUE&…, percent-encoded"))?;
+        Self::checked(
+            pairs.iter().map(|(key, value)| (key.into(), value.into())).collect(),
+            OF_OBJECT_MAX,
+        )
+    }
+
+    pub(crate) fn includes(&self, wanted: &Self) -> bool {
+        wanted.0.iter().all(|(key, value)| self.0.get(key) == Some(value))
+    }
+
+    fn write(&self, xml: &mut XmlWriter) {
+        xml.element("TagSet", |xml| {
+            for (key, value) in &self.0 {
+                xml.element("Tag", |xml| {
+                    xml.text("Key", key);
+                    xml.text("Value", value);
+                });
+            }
+        });
+    }
+
+    pub fn response(&self) -> S3Response {
+        response::document("Tagging", |xml| self.write(xml))
+    }
+}
+
+/// The stored form. Only ASCII is encoded, so that the longest tags fit the headers of a version.
+impl fmt::Display for Tags {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let encode = |text: &str| -> String {
+            let characters = text.split_inclusive(|_| true);
+            characters
+                .map(|one| {
+                    if one.is_ascii() {
+                        encode_component(one)
+                    } else {
+                        one.into()
+                    }
+                })
+                .collect()
+        };
+        let pairs: Vec<String> = self
+            .0
+            .iter()
+            .map(|(key, value)| format!("{}={}", encode(key), encode(value)))
+            .collect();
+        f.write_str(&pairs.join("&"))
+    }
+}
+
+pub(crate) fn put(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+    Ok(S3Operation::SetObjectTags(Some(Tags::of_object(document)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_character_survives_the_stored_form() {
+        let tags = Tags(
+            [
+                ("a b+&=%41".into(), "größe\u{2028}🙂".into()),
+                ("empty".into(), String::new()),
+            ]
+            .into(),
+        );
+        assert_eq!(Tags::stored(Some(&tags.to_string())), tags);
+        assert_eq!(Tags::stored(Some("")), Tags::default());
+        assert_eq!(Tags::parse("a=1&a=2").unwrap_err().code, InvalidTag);
+    }
+}

@@ -1,0 +1,296 @@
+//! `bucket set`: short forms for what a bucket keeps: expiry, quota, encryption, tags and events.
+//!
+//! **Invariant**: a short form changes only its own rule. The bucket's other rules stay.
+//!
+//! **Weak**: it reads a configuration and then writes it. A change of the same one in between is lost.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_s3::encryption::ENCRYPTION;
+use holdfast_s3::lifecycle::{DAY_MS, LIFECYCLE};
+use holdfast_s3::notification::NOTIFICATION;
+use holdfast_s3::quota::QUOTA;
+use holdfast_s3::tags::BUCKET_TAGS;
+use serde_json::{Value, json};
+
+use crate::byte_size::ByteSize;
+use crate::client::bucket::bucket_name;
+use crate::client::bucket_configuration::checked_document;
+use crate::client::bucket_rules::in_words;
+use crate::client::confirm::confirm;
+use crate::client::connection::RestArgs;
+use crate::client::expiring::Forecast;
+use crate::client::print::Printer;
+use crate::client::rest::{RestClient, list};
+use crate::client::share::duration_s;
+use crate::failure::{Changes, Failure};
+
+/// Lifecycle comes last, so that nothing is deleted if another change is refused.
+const KINDS: [&ConfigurationKind; 5] = [ENCRYPTION, NOTIFICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
+const OFF: &str = "off";
+
+/// A value, or `off`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct OrOff<T>(Option<T>);
+
+/// Show or change what a bucket keeps: expiry, quota, encryption, tags and events
+#[derive(Args, Debug)]
+pub struct BucketSetArgs {
+    /// The bucket, as BUCKET or hf://BUCKET
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    /// Delete objects this long after their last write, for example 30d; or off
+    #[arg(long, value_name = "DAYS", value_parser = days)]
+    expire: Option<OrOff<u64>>,
+    /// Abort uploads that are still open after this time, for example 7d; or off
+    #[arg(long, value_name = "DAYS", value_parser = days)]
+    abort_uploads: Option<OrOff<u64>>,
+    /// Send an event to this webhook for each new, deleted or expired object; or off
+    #[arg(long, value_name = "WEBHOOK", value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned())))]
+    notify: Option<OrOff<String>>,
+    /// --expire, --abort-uploads and --notify are about the keys that begin with this text
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Refuse writes beyond this size, for example 2TB; or off. Copies are not counted
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    quota: Option<OrOff<u64>>,
+    /// Refuse writes beyond this number of objects; or off
+    #[arg(long, value_name = "COUNT", value_parser = count)]
+    quota_objects: Option<OrOff<u64>>,
+    /// Encrypt new objects: by the cluster's key, or with --encrypt=KEY by a named one; or --encrypt=off
+    #[arg(
+        long, value_name = "KEY", num_args = 0..=1, require_equals = true, default_missing_value = "",
+        value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned()))
+    )]
+    encrypt: Option<OrOff<String>>,
+    /// Add a tag to the bucket. Can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
+    tag: Vec<(String, String)>,
+    /// Remove a tag from the bucket. Can be repeated
+    #[arg(long, value_name = "KEY")]
+    untag: Vec<String>,
+    /// Change nothing; show the result, and what would expire
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask, even if objects expire at once
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+fn or_off<T>(text: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<OrOff<T>, String> {
+    let is_off = [OFF, "none", "never", "false"]
+        .iter()
+        .any(|word| text.trim().eq_ignore_ascii_case(word));
+    (!is_off).then(|| read(text.trim())).transpose().map(OrOff)
+}
+
+fn days(text: &str) -> Result<OrOff<u64>, String> {
+    const DAY_S: u64 = DAY_MS / 1_000;
+    or_off(text, |text| {
+        let seconds = duration_s(&text.to_ascii_lowercase()).filter(|seconds| seconds.is_multiple_of(DAY_S));
+        Ok(seconds.ok_or("write whole days or weeks, such as 30d or 2w, or off")? / DAY_S)
+    })
+}
+
+fn size(text: &str) -> Result<OrOff<u64>, String> {
+    or_off(text, |text| {
+        Ok(text.parse::<ByteSize>().map_err(|error| error.to_string())?.0)
+    })
+}
+
+fn count(text: &str) -> Result<OrOff<u64>, String> {
+    or_off(text, |text| {
+        text.parse().map_err(|_| "write only digits, or off".to_owned())
+    })
+}
+
+fn tag(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Runs `bucket set`.
+pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
+    if !args.prefix.is_empty() && args.expire.is_none() && args.abort_uploads.is_none() && args.notify.is_none() {
+        return Err(Failure::usage(
+            "--prefix limits only --expire, --abort-uploads and --notify",
+            "leave it out: a quota, encryption and tags are for the whole bucket",
+        ));
+    }
+    let rest = RestClient::from_args(&args.rest)?;
+    let (mut all, mut changes, mut forecast) = (json!({}), Vec::new(), None);
+    for kind in KINDS {
+        let path = ["buckets", &args.bucket, "configurations", kind.name];
+        let before = rest.get(&path, &[]).await?["configuration"].take();
+        let after = args.applied_to(kind, &before);
+        if after != before {
+            let document = (!after.is_null()).then(|| checked_document(kind, &after.to_string(), "flags"));
+            changes.push((path, document.transpose()?));
+        }
+        all[kind.name] = after;
+    }
+    if args.expire.is_some_and(|days| days.0.is_some()) && (args.dry_run || !args.yes) {
+        let expiring = Forecast::of(&rest, &args.bucket, Some(&all[LIFECYCLE.name])).await?;
+        if let Some(warning) = expiring.warning(&args.bucket).filter(|_| !args.dry_run) {
+            confirm(&warning, "see what would expire with --dry-run")?;
+        }
+        forecast = Some(expiring).filter(|_| args.dry_run);
+    }
+    if !args.dry_run {
+        store(&rest, changes).await?;
+    }
+    let mut out = Printer::new(json);
+    out.lines(in_words(&all), || all.clone())?;
+    if let Some(forecast) = forecast {
+        out.lines(format!("\n{forecast}"), || forecast.json())?;
+    }
+    out.finish()
+}
+
+async fn store(rest: &RestClient, changes: Vec<([&str; 4], Option<String>)>) -> Result<(), Failure> {
+    let mut done = Vec::new();
+    for (path @ [.., kind], document) in changes {
+        let stored = match document {
+            Some(document) => rest.put_json(&path, &json!({ "configuration": document })).await,
+            None => rest.delete(&path).await,
+        };
+        match stored {
+            Ok(_) => done.push(kind),
+            Err(failure) if done.is_empty() => return Err(failure),
+            Err(failure) => return Err(failure.changes(Changes::Partial(format!("set: {}", done.join(", "))))),
+        }
+    }
+    Ok(())
+}
+
+impl BucketSetArgs {
+    /// The configuration after the flags. Null: the bucket has none.
+    fn applied_to(&self, kind: &ConfigurationKind, before: &Value) -> Value {
+        let mut after = before.clone();
+        match kind.name {
+            name if name == LIFECYCLE.name => self.change_lifecycle(&mut after),
+            name if name == NOTIFICATION.name => self.change_events(&mut after),
+            name if name == ENCRYPTION.name => self.change_encryption(&mut after),
+            name if name == QUOTA.name => {
+                for (field, limit) in [("Bytes", self.quota), ("Objects", self.quota_objects)] {
+                    limit.inspect(|limit| set(&mut after, field, json!(limit.0)));
+                }
+            }
+            _ => self.change_tags(&mut after),
+        }
+        after
+    }
+
+    fn rule_id(&self, flag: &str) -> String {
+        match self.prefix.as_str() {
+            "" => flag.to_owned(),
+            prefix => format!("{flag} {prefix}"),
+        }
+    }
+
+    fn change_lifecycle(&self, configuration: &mut Value) {
+        for (flag, days, action, field) in [
+            ("expire", self.expire, "Expiration", "Days"),
+            (
+                "abort-uploads",
+                self.abort_uploads,
+                "AbortIncompleteMultipartUpload",
+                "DaysAfterInitiation",
+            ),
+        ] {
+            let Some(OrOff(days)) = days else { continue };
+            let (id, filter) = (self.rule_id(flag), json!({ "Prefix": self.prefix }));
+            let rule =
+                days.map(|days| json!({ "ID": id, "Status": "Enabled", "Filter": filter, action: { field: days } }));
+            replace_rule(configuration, "Rules", ("ID", &id), rule);
+        }
+    }
+
+    fn change_events(&self, configuration: &mut Value) {
+        let Some(OrOff(webhook)) = &self.notify else { return };
+        let id = self.rule_id("notify");
+        let rule = webhook.as_ref().map(|webhook| {
+            json!({
+                "Id": id,
+                "QueueArn": format!("arn:aws:sqs:::{webhook}"),
+                "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*"],
+                "Filter": { "Key": { "FilterRules": [{ "Name": "prefix", "Value": self.prefix }] } },
+            })
+        });
+        replace_rule(configuration, "QueueConfigurations", ("Id", &id), rule);
+    }
+
+    fn change_encryption(&self, configuration: &mut Value) {
+        let Some(OrOff(key)) = &self.encrypt else { return };
+        let by_default = match key.as_deref() {
+            None => Value::Null,
+            Some("") => json!({ "SSEAlgorithm": "AES256" }),
+            Some(name) => json!({ "SSEAlgorithm": "aws:kms", "KMSMasterKeyID": name }),
+        };
+        let mut rule = configuration["Rules"][0].clone();
+        set(&mut rule, "ApplyServerSideEncryptionByDefault", by_default);
+        *configuration = json!((!rule.is_null()).then(|| json!({ "Rules": [rule] })));
+    }
+
+    fn change_tags(&self, configuration: &mut Value) {
+        let removed = self.untag.iter().map(|key| (key, None));
+        let changed: BTreeMap<_, _> = removed
+            .chain(self.tag.iter().map(|(key, value)| (key, Some(value))))
+            .collect();
+        for (key, value) in changed {
+            let tag = value.map(|value| json!({ "Key": key, "Value": value }));
+            replace_rule(configuration, "TagSet", ("Key", key), tag);
+        }
+    }
+}
+
+/// Replaces, adds or removes the entry of a list whose field has this value.
+fn replace_rule(configuration: &mut Value, name: &str, (field, id): (&str, &str), rule: Option<Value>) {
+    let mut rules = list(configuration, name).to_vec();
+    let at = rules.iter().position(|old| old[field] == id);
+    rules.splice(at.map_or(rules.len()..rules.len(), |at| at..at + 1), rule);
+    set(configuration, name, json!((!rules.is_empty()).then_some(rules)));
+}
+
+/// Null removes the field, and an object without fields becomes null.
+fn set(object: &mut Value, field: &str, value: Value) {
+    let mut fields = object.as_object().cloned().unwrap_or_default();
+    fields.insert(field.to_owned(), value);
+    fields.retain(|_, value| !value.is_null());
+    *object = json!((!fields.is_empty()).then_some(fields));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_age_is_whole_days_with_a_unit() {
+        assert_eq!(
+            ["30d", "2W", "48h", " Off"].map(|text| days(text).unwrap().0),
+            [Some(30), Some(14), Some(2), None]
+        );
+        // A month must not be read as a minute, nor a bare number as seconds.
+        assert!(
+            ["30", "0d", "1m", "36h", "-1d", ""]
+                .iter()
+                .all(|text| days(text).is_err())
+        );
+    }
+
+    #[test]
+    fn a_rule_is_replaced_in_its_place_and_the_last_one_takes_the_configuration_along() {
+        let mut all = json!({ "Rules": [{ "ID": "a" }, { "ID": "b" }] });
+        replace_rule(&mut all, "Rules", ("ID", "a"), Some(json!({ "ID": "a", "new": 1 })));
+        assert_eq!(all, json!({ "Rules": [{ "ID": "a", "new": 1 }, { "ID": "b" }] }));
+        for id in ["absent", "a", "b"] {
+            assert!(!all.is_null());
+            replace_rule(&mut all, "Rules", ("ID", id), None);
+        }
+        assert!(all.is_null());
+    }
+}

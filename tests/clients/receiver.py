@@ -1,0 +1,47 @@
+"""A receiver of events on loopback, which a test can turn off and on."""
+
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+
+class Receiver:
+    def __init__(self) -> None:
+        self.records: list[dict[str, Any]] = []
+        self.authorizations: set[str | None] = set()
+        # Events of these keys are answered with 500.
+        self.refused: set[str] = set()
+        self.port = 0
+        self.start()
+        self.url = f"http://127.0.0.1:{self.port}/events?secret=1"
+
+    def start(self) -> None:
+        receiver = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                records = json.loads(self.rfile.read(int(self.headers["Content-Length"]))).get("Records", [])
+                is_refused = any(record["s3"]["object"]["key"] in receiver.refused for record in records)
+                receiver.records += [] if is_refused else records
+                receiver.authorizations.add(self.headers["Authorization"])
+                self.send_response(500 if is_refused else 204)
+                self.end_headers()
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        class Server(ThreadingHTTPServer):
+            request_queue_size = 128
+
+        self.server = Server(("127.0.0.1", self.port), Handler)
+        self.port = self.server.server_port
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def stop(self) -> None:
+        self.server.shutdown()
+        self.server.server_close()
+
+    def events(self) -> set[tuple[str, str]]:
+        """The name and the key of each event. One that came twice counts once."""
+        return {(record["eventName"], record["s3"]["object"]["key"]) for record in list(self.records)}
