@@ -124,3 +124,17 @@ groups:
         annotations:
           summary: "nodes hold objects of a deleted bucket"
           do: "`holdfast bucket orphans` lists them; recover them into a bucket, or discard them"
+      - alert: HoldfastEventsWaiting
+        expr: sum by (job) (increase(holdfast_event_failures_total[5m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "a webhook does not confirm its events, so they wait in their queue"
+          do: "`holdfast webhook list` names it, and `holdfast webhook test NAME` says why"
+      - alert: HoldfastExpiryFailing
+        expr: increase(holdfast_lifecycle_failures_total[90m]) > 0
+        for: 3h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot apply lifecycle rules, so objects stay too long"
+          do: "its log has the bucket and the cause; `holdfast cluster status` names nodes that are down"

@@ -13,6 +13,22 @@ variable "origin" {}
 resource "aws_s3_bucket" "site" {
   bucket        = "provided"
   force_destroy = true
+  tags          = { origin = var.origin }
+}
+resource "aws_s3_bucket_lifecycle_configuration" "site" {
+  bucket = aws_s3_bucket.site.id
+  rule {
+    id     = "logs"
+    status = "Enabled"
+    filter { prefix = "logs/" }
+    expiration { days = 30 }
+  }
+}
+resource "aws_s3_bucket_server_side_encryption_configuration" "site" {
+  bucket = aws_s3_bucket.site.id
+  rule {
+    apply_server_side_encryption_by_default { sse_algorithm = "AES256" }
+  }
 }
 resource "aws_s3_bucket_ownership_controls" "site" {
   bucket = aws_s3_bucket.site.id
@@ -47,6 +63,7 @@ resource "aws_s3_object" "index" {
   bucket  = aws_s3_bucket.site.id
   key     = "index.html"
   content = var.origin
+  tags    = { origin = var.origin }
 }
 """
 DOWN = 2

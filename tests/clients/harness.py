@@ -142,11 +142,12 @@ def assert_same_tree(left, right):
     assert not differing, f"contents differ: {differing[:5]}"
 
 
-def s3_client(endpoint=None, key=(ACCESS_KEY, SECRET_KEY), **config):
+def s3_client(endpoint=None, key=None, **config):
     """A boto3 client for one node. Failures show at once: no retries unless a test asks for them."""
     import boto3
     from botocore.config import Config
 
+    key = key or (ACCESS_KEY, SECRET_KEY)
     settings = {
         "retries": {"total_max_attempts": 1},
         "s3": {"addressing_style": "path"},

@@ -51,9 +51,12 @@ include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_poli
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
-# Nor that a user exists, or what each kind of configuration holds.
+# Nor that a user exists, what each kind of configuration holds, and which names are valid.
 [[operations]]
-include-operation-id = ["change_bucket_ownership", "replace_bucket_configuration"]
+include-operation-id = [
+    "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
+    "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
+]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
@@ -67,8 +70,8 @@ expected-statuses = [{usual}, "412", "416"]
 # Events never end, so no answer can be held to a schema; the checks below read some. `object_level_authorization` is about
 # callers who own different objects, of which REST has none.
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
-# A node would connect to whatever issuer is made up.
-EXCLUDED += ["--exclude-operation-id", "set_provider"]
+# A node would connect to whatever issuer or receiver is made up.
+EXCLUDED += ["--exclude-operation-id", "set_provider", "--exclude-operation-id", "set_webhook"]
 # A request that replaced the admin token would end the run.
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.

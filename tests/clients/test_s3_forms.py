@@ -184,7 +184,7 @@ def _(s3: Client, version: int) -> None:
 
 @cases("a form asks for encryption and tags as headers do", both_versions(KEPT_FEATURES))
 def _(s3: Client, version: int, fields: Fields, key: Fields, shown: tuple[str, str]) -> None:
-    submit(s3, sign(s3, fields, version=version))
+    post(s3, encode(sign(s3, fields, version=version), DATA)).expect("204")
     read = s3.ask("GET", "", key).expect("200")
     assert read.body == DATA and shown in read.headers.items(), read.headers
 

@@ -117,12 +117,12 @@ def _(s3: Client) -> None:
     assert answer.texts("Deleted/Key") == answer.texts("Error/Key") == [s3.key] and s3.read() is None
 
 
-@cases("the tags of a new bucket are refused")
+@cases("the tags of a new bucket are kept")
 def _(s3: Client) -> None:
     tags = b"<Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags>"
     document = b"<CreateBucketConfiguration>%b</CreateBucketConfiguration>" % tags
-    s3.send_signed("PUT", f"/{s3.key}", body=document).expect(NOT_IMPLEMENTED)
-    s3.send_signed("HEAD", f"/{s3.key}").expect("404")
+    s3.send_signed("PUT", f"/{s3.key}", body=document).expect("200")
+    assert s3.send_signed("GET", f"/{s3.key}?tagging").texts("Tag/Value") == ["b"]
 
 
 @cases("a multi-delete deletes the key that its XML spells, and no other", [

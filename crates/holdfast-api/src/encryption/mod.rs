@@ -7,6 +7,8 @@
 //! ```
 
 pub(crate) mod blocks;
+#[cfg(test)]
+mod golden;
 pub(crate) mod keyring;
 mod master_key;
 pub(crate) mod object_key;

@@ -38,6 +38,8 @@ const FAILURES: &str = "holdfast_event_failures_total";
 pub(super) async fn run(backend: Arc<Backend>, mut registry_changes: watch::Receiver<()>) {
     describe_counter!(DELIVERED, "Events that webhooks have confirmed to this node.");
     describe_counter!(FAILURES, "Deliveries of events that failed and will be repeated.");
+    // An alert on the growth of a counter needs its first value.
+    counter!(FAILURES).absolute(0);
     let (mut tasks, mut running) = (JoinSet::new(), HashSet::new());
     loop {
         for name in names(&backend).into_iter().filter(|name| running.insert(name.clone())) {

@@ -46,6 +46,7 @@ pub(super) async fn run(backend: Arc<Backend>, mut registry_changes: watch::Rece
         "Objects and uploads that this node has removed by lifecycle rules."
     );
     describe_counter!(FAILURES, "Steps of lifecycle passes that failed and will be repeated.");
+    counter!(FAILURES).absolute(0);
     let day_ms = backend.lifecycle_day_ms;
     // The rules of each bucket's last pass, and when the next one is due.
     let mut passed: HashMap<BucketId, (Arc<str>, u64)> = HashMap::new();
