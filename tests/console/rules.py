@@ -28,10 +28,12 @@ def rules(opened: Browser) -> None:
         day = s3.list_objects_v2(Bucket="camera", Prefix="logs/")["Contents"][0]["LastModified"].date()
         days = page.get_by_role("region", name="What will expire").locator("tbody tr")
         expect(days).to_have_text([f"{day.fromordinal(day.toordinal() + 31)}2100 KiB", "2099-01-011300 KiB"])
+        page.reload()
+        days.first.wait_for()
+        picture(page, "rules-wide-light")
         page.get_by_role("button", name="Encrypt new objects").click()
         page.get_by_text("New objects are encrypted.").wait_for()
         assert s3.put_object(Bucket="camera", Key="new")["ServerSideEncryption"] == "AES256"
-        picture(page, "rules-wide-light")
 
         page.set_viewport_size(SIZES["narrow"])
         page.get_by_text("Edit all of it").first.click()

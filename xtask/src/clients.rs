@@ -65,6 +65,7 @@ const TLS_TOO: &[&str] = &[
 const SOAKED: &[&str] = &["aws-tls", "growth", "rest-tls"];
 /// The longest begin first, so that none of them runs alone at the end.
 const LONGEST: &[&str] = &[
+    "s3_model",
     "members",
     "joining",
     "copies",

@@ -59,9 +59,9 @@ pub struct BucketSetArgs {
     /// Refuse writes beyond this number of objects; or off
     #[arg(long, value_name = "COUNT", value_parser = count)]
     quota_objects: Option<OrOff<u64>>,
-    /// Encrypt new objects: by the cluster's key, or with --encrypt=KEY by a named one; or --encrypt=off
+    /// Encrypt new objects: by the cluster's key, or by the named KEY; or off
     #[arg(
-        long, value_name = "KEY", num_args = 0..=1, require_equals = true, default_missing_value = "",
+        long, value_name = "KEY", num_args = 0..=1, default_missing_value = "",
         value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned()))
     )]
     encrypt: Option<OrOff<String>>,
@@ -96,9 +96,16 @@ fn days(text: &str) -> Result<OrOff<u64>, String> {
     })
 }
 
+/// Unlike a capacity, a quota may have a fraction.
 fn size(text: &str) -> Result<OrOff<u64>, String> {
     or_off(text, |text| {
-        Ok(text.parse::<ByteSize>().map_err(|error| error.to_string())?.0)
+        let fraction = text.split_once('.').map_or("", |(_, rest)| rest);
+        let places = fraction.bytes().take_while(u8::is_ascii_digit).count();
+        match text.replacen('.', "", 1).parse::<ByteSize>() {
+            // Three places could be a separator of thousands.
+            Ok(ByteSize(scaled)) if places <= 2 => Ok(scaled / 10_u64.pow(places as u32)),
+            _ => Err("write a size such as 2TB, 1.5TiB or 500GB, or off".to_owned()),
+        }
     })
 }
 
@@ -279,6 +286,19 @@ mod tests {
             ["30", "0d", "1m", "36h", "-1d", ""]
                 .iter()
                 .all(|text| days(text).is_err())
+        );
+    }
+
+    #[test]
+    fn a_quota_may_have_a_fraction() {
+        assert_eq!(
+            ["1.5TB", "0.25 KiB", "7"].map(|text| size(text).unwrap().0),
+            [1_500_000_000_000, 256, 7].map(Some)
+        );
+        assert!(
+            ["1.000GB", "1,5TB", "1.2.3", "."]
+                .iter()
+                .all(|text| size(text).is_err())
         );
     }
 

@@ -113,6 +113,7 @@ fn describe(name: &str, value: &str) -> String {
             .ok()
             .map(|bytes| format!("{} ({bytes} bytes)", show_bytes(bytes))),
         "last-modified" => parse_http_date(value).map(date),
+        "x-amz-expiration" => value.split('"').nth(1).and_then(parse_http_date).map(date),
         "x-amz-meta-mtime" => value
             .split('.')
             .next()

@@ -43,7 +43,7 @@ async function drawForecast(place, name, signal) {
 function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: date } = {}, AbortIncompleteMultipartUpload: abort }) {
   const { Prefix: prefix = Prefix, Tag, Tags = Tag ? [Tag] : [], ObjectSizeGreaterThan: above, ObjectSizeLessThan: below } = Filter.And ?? Filter;
   const words = (list, none) => list.filter(Boolean).join(", ") || none;
-  return [ID, words([prefix && `${prefix}…`, ...Tags.map(tagText), above >= 0 && `over ${bytes(above)}`, below >= 0 && `under ${bytes(below)}`], "all objects"),
+  return [ID, words([prefix && `under ${prefix}`, ...Tags.map(tagText), above >= 0 && `more than ${bytes(above)}`, below >= 0 && `less than ${bytes(below)}`], "all objects"),
     Status === "Disabled" ? "disabled" : words([Days && `deletes after ${counted(Days, "day")}`, date && `deletes from ${date.slice(0, 10)} on`,
       abort && `aborts uploads after ${counted(abort.DaysAfterInitiation, "day")}`], "nothing")];
 }
