@@ -50,7 +50,7 @@ def main() -> None:
             measure(bucket, ["load"])
         for number in range(options.rounds):
             for bucket in reversed(BUCKETS) if number % 2 else BUCKETS:
-                rounds[bucket].append(measure(bucket, BUCKETS[bucket][1], "--seconds=1"))
+                rounds[bucket].append(measure(bucket, BUCKETS[bucket][1], "--seconds=3"))
         print(f"| server CPU: ms for 4 KiB, s/GiB for 64 MiB | {' | '.join(rounds['plain'][0])} |")
         for bucket, figures in rounds.items():
             print_row(bucket, figures)

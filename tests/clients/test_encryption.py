@@ -104,8 +104,11 @@ def by_default(half: Half) -> None:
     bucket, large = half.bucket("default"), write_file(WORK / half.name / "large", body_of(70 * MIB // 2) * 2)
     assert error_of(half.s3.get_bucket_encryption, Bucket=bucket) == ("ServerSideEncryptionConfigurationNotFoundError", 404)
     assert "no key" in refusal("bucket", "set", bucket, f"--encrypt={bucket}")
+    rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": bucket}}
+    half.s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
+    assert error_of(half.s3.put_object, Bucket=bucket, Key="early") == ("KMS.NotFoundException", 400)
     holdfast("encryption-key", "create", bucket)
-    holdfast("bucket", "set", bucket, f"--encrypt={bucket}")
+    assert f"by the key {bucket}" in holdfast("bucket", "set", bucket, "--encrypt", bucket)
     rest("PUT", f"buckets/{bucket}/objects/rest", data=body_of(999)).raise_for_status()
     assert rest("GET", f"buckets/{bucket}/objects/rest").content == body_of(999)
     holdfast("sync", large.parent, f"hf://{bucket}")

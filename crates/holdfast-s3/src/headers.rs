@@ -8,7 +8,10 @@ use http::header::{AsHeaderName, HeaderMap, HeaderValue, IntoHeaderName};
 /// that are not UTF-8 become U+FFFD.
 pub fn value(headers: &HeaderMap, name: impl AsHeaderName) -> Option<Cow<'_, str>> {
     let lines = headers.get_all(name).into_iter();
-    let lines = lines.map(|line| String::from_utf8_lossy(line.as_bytes()));
+    // The strict check is several times faster, and nearly always passes.
+    let lines = lines.map(|line| {
+        str::from_utf8(line.as_bytes()).map_or_else(|_| String::from_utf8_lossy(line.as_bytes()), Cow::Borrowed)
+    });
     lines.reduce(|joined, line| Cow::Owned(joined.into_owned() + "," + &line))
 }
 

@@ -7,14 +7,13 @@ use holdfast_core::bucket::Bucket;
 use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
 use holdfast_core::request::ReadFault;
 use holdfast_s3::configuration::{AnyConfiguration, BucketConfiguration, ConfigurationKind};
-use holdfast_s3::encryption::BucketEncryption;
+use holdfast_s3::encryption::{BucketEncryption, Encryption};
 use holdfast_s3::error::ErrorCode;
 use holdfast_s3::limits::CONFIGURATION_BYTES_MAX;
 use holdfast_s3::names::check_bucket_name;
 use holdfast_s3::notification::NotificationRules;
 
 use super::{Backend, BackendResult, BucketFeature};
-use crate::encryption::object_key::BodyKey;
 use crate::webhooks;
 
 const _: () = assert!(CONFIGURATION_BYTES_MAX <= SETTING_BYTES_MAX);
@@ -62,7 +61,7 @@ impl Backend {
         document: Option<&str>,
     ) -> BackendResult<()> {
         if let Some((document, feature)) = document.zip(BucketFeature::of(kind)) {
-            self.check_names(kind.parse(document)?).await?;
+            self.prepare_for(kind.parse(document)?).await?;
             // The wait for the lease of the setting serves this row, too.
             self.client
                 .change_bucket(bucket, |row| row.access.features |= feature as u8)
@@ -73,15 +72,23 @@ impl Backend {
         Ok(())
     }
 
-    /// Refuses a configuration that names a key or a webhook which does not exist.
-    async fn check_names(&self, parsed: AnyConfiguration) -> BackendResult<()> {
+    /// Refuses a default encryption whose named key does not exist. S3's own call does not, as in AWS.
+    pub(crate) async fn check_named_key(&self, kind: &ConfigurationKind, document: &str) -> BackendResult<()> {
         if let Some(BucketEncryption {
-            by_default: Some(encryption),
+            by_default: Some(Encryption::NamedKey { id, .. }),
             ..
-        }) = parsed.downcast_ref()
+        }) = kind.parse(document)?.downcast_ref()
         {
-            // This also makes the first cluster key, which later puts may lack the majority for.
-            BodyKey::new(&self.keyring, encryption).await?;
+            self.keyring.salt(id).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes what writes will need, and refuses a webhook that does not exist.
+    async fn prepare_for(&self, parsed: AnyConfiguration) -> BackendResult<()> {
+        if parsed.is::<BucketEncryption>() {
+            // This makes the first cluster key, for which later puts may lack the majority.
+            self.keyring.newest().await?;
         }
         if let Some(NotificationRules(rules)) = parsed.downcast_ref() {
             for rule in rules {

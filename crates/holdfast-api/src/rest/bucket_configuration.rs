@@ -142,6 +142,7 @@ pub(super) async fn replace(
     let wanted = WantedAction::on_bucket(kind.put_action);
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
     let stored = document_of(kind, new.configuration)?;
+    app.backend.check_named_key(kind, &stored).await?;
     app.backend.set_configuration(&bucket, kind, Some(&stored)).await?;
     answer(&app, &bucket, kind, Some(&stored))
 }
