@@ -144,6 +144,8 @@ pub struct KeyTruth {
     pub settings: BucketSettings,
     /// In the newest layout.
     pub homes: Vec<NodeId>,
+    /// The least N that its bucket has had.
+    pub n_least: u8,
     /// In the order in which they were issued.
     pub dots: Vec<DotTruth>,
     pub by_dot: BTreeMap<Dot, DotIx>,
@@ -207,6 +209,7 @@ impl Truth {
             place,
             settings,
             homes,
+            n_least: settings.n,
             dots: Vec::new(),
             by_dot: BTreeMap::new(),
             issued: BTreeMap::new(),
@@ -221,6 +224,7 @@ impl Truth {
         self.has_moved = true;
         for key in &mut self.keys {
             key.homes = layout.homes(key.place.partition, copies_of(&key.settings)).collect();
+            key.n_least = key.n_least.min(layout.n_of(copies_of(&key.settings))[1]);
         }
     }
 

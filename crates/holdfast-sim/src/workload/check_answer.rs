@@ -106,9 +106,11 @@ fn homes_first(of: &KeyTruth, got: &GetOutcome, r: u8, rotting: Option<NodeId>, 
     let homes = if has_moved { &got.preference_list } else { &of.homes };
     let answered = homes.iter().filter(|home| has_answered(home)).count();
     let damaged = rotting.filter(|home| homes.contains(home) && !has_answered(home) && !got.down.contains(home));
-    // The bucket may have fewer copies by now than the client knows.
-    let r = if has_moved && homes.len() < usize::from(of.settings.n) {
-        usize::from(r).min(homes.len() / 2 + 1)
+    // The bucket may have fewer copies by now than the client knows. The homes do not tell, because
+    // in a joint layout they are those of two sets.
+    let n = homes.len().min(of.n_least.into());
+    let r = if has_moved && n < usize::from(of.settings.n) {
+        usize::from(r).min(n / 2 + 1)
     } else {
         r.into()
     };

@@ -129,6 +129,18 @@ fn some_seeds_with_changes_hold_and_replay() {
     }
 }
 
+/// A bucket had gone from five copies to three, and its old and new homes were five together. The
+/// checker took these for five copies, and wanted three answers.
+#[test]
+fn a_read_in_a_joint_layout_is_judged_by_the_lowered_n() {
+    let options = RunOptions {
+        members: true,
+        ..RunOptions::default()
+    };
+    let report = run(2115, options);
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
+}
+
 #[test]
 fn a_refused_change_changes_nothing() {
     let mut cluster = cluster(3, 1, None);
