@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::ids::{ChunkId, NodeId, Partition};
+use crate::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::message::OpId;
 use crate::replica::ReplicaStep;
 use crate::replica::ranges::{chunk_key, last_chunk_before};
@@ -29,6 +29,8 @@ pub(crate) struct ChunkWork {
     reads: BTreeMap<ChunkToken, (Partition, ChunkId)>,
     /// The chunks that change under each token.
     changes: BTreeMap<ChunkToken, Vec<(Partition, ChunkId)>>,
+    /// The writes whose sender takes this node for a home.
+    as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
 }
 
 impl ChunkWork {
@@ -49,6 +51,14 @@ impl ReplicaStep<'_> {
             .changes
             .insert(token, Vec::from([(header.partition, header.id)]));
         self.storage.write_chunk(token, header, body);
+    }
+
+    /// The same for a sender that takes this node for a home of the chunk.
+    pub(super) fn write_chunk_as_home(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
+        let of = (header.partition, header.owner.bucket);
+        self.write_own_chunk(waiter, header, body);
+        let chunks = &mut self.replica.chunks;
+        chunks.as_home.insert(ChunkToken(chunks.last_token), of);
     }
 
     /// Removes chunks from this disk.
@@ -86,6 +96,9 @@ impl ReplicaStep<'_> {
     pub(crate) fn chunks_changed(&mut self, token: ChunkToken) {
         for (partition, _) in self.replica.chunks.changes.remove(&token).into_iter().flatten() {
             self.replica.fingerprints.forget_chunks(partition);
+        }
+        if let Some((partition, bucket)) = self.replica.chunks.as_home.remove(&token) {
+            self.note_if_stray_chunk(partition, bucket);
         }
     }
 

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::bucket::Copies;
-use crate::ids::{NodeId, Partition};
+use crate::ids::{BucketId, NodeId, Partition};
 use crate::layout::{Layout, LayoutStamp, N_ALL};
 use crate::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote};
 use crate::message::{Message, OpId, Refusal};
@@ -49,7 +49,7 @@ pub(crate) struct LayoutState {
     /// The old homes whose rows and registers this node has copied in this layout.
     pub(super) filled_from: BTreeSet<NodeId>,
     pub(crate) handover: HandoverStage,
-    /// How often this node has written a row of which it is no home.
+    /// How often this node has written a row or chunk of which it is no home.
     pub(crate) strays_written: u64,
 }
 
@@ -158,6 +158,18 @@ impl ReplicaStep<'_> {
             state.handover = state.handover.min(HandoverStage::Rows);
             state.strays_written += 1;
             batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+        }
+    }
+
+    /// A chunk may reach the disk of a former home after the handover has passed its place.
+    pub(super) fn note_if_stray_chunk(&mut self, partition: Partition, bucket: BucketId) {
+        let layout = self.layout();
+        if layout.stamp() != LayoutStamp::FOUNDING && !layout.is_home(self.me(), partition, self.copies_of(bucket)) {
+            let (state, mut batch) = (&mut self.replica.layouts, Batch::default());
+            state.handover = state.handover.min(HandoverStage::Chunks);
+            state.strays_written += 1;
+            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+            self.write_vote(batch);
         }
     }
 

@@ -301,7 +301,12 @@ impl ReplicaStep<'_> {
         } else {
             self.owe_chunk(&chunk_key(header.partition, header.id), stands_for)?
         };
-        self.write_own_chunk(ChunkWaiter::Member(from, op, owed), header, body);
+        let waiter = ChunkWaiter::Member(from, op, owed);
+        if stands_for.is_empty() {
+            self.write_chunk_as_home(waiter, header, body);
+        } else {
+            self.write_own_chunk(waiter, header, body);
+        }
         Ok(())
     }
 

@@ -133,12 +133,23 @@ fn some_seeds_with_changes_hold_and_replay() {
 /// checker took these for five copies, and wanted three answers.
 #[test]
 fn a_read_in_a_joint_layout_is_judged_by_the_lowered_n() {
+    holds_with_changes(2115);
+}
+
+fn holds_with_changes(seed: u64) {
     let options = RunOptions {
         members: true,
         ..RunOptions::default()
     };
-    let report = run(2115, options);
+    let report = run(seed, options);
     assert!(report.violations.is_empty(), "{:?}", report.violations);
+}
+
+/// A chunk reached a former home after its handover, and stayed there.
+#[test]
+fn a_late_chunk_is_handed_over_too() {
+    holds_with_changes(9389);
+    holds_with_changes(9654);
 }
 
 #[test]
