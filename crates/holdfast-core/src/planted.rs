@@ -120,6 +120,10 @@ pub enum Planted {
     CollectedBesideFormerHomes,
     /// D6: an expiry takes its tick from the clock.
     ExpiryAtPresentTime,
+    /// D10: garbage that was noted by a clock that was ahead waits for that time.
+    GarbageFromFutureKept,
+    /// L5: a chunk that reaches a former home after its handover stays there.
+    LateChunkKept,
 }
 
 impl Planted {

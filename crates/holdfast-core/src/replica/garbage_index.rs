@@ -219,14 +219,17 @@ impl ReplicaStep<'_> {
 
     /// Garbage from before `before_ms`, from a key on, with at most this many parts. Also returns
     /// where to go on, if there is more. Looks at a bounded number of rows.
+    ///
+    /// A note from a clock that was ahead gets the present time. It could otherwise wait for years.
     pub(crate) fn garbage_due(
-        &self,
+        &mut self,
         from: &[u8],
         before_ms: u64,
         parts_max: usize,
     ) -> (Vec<FiledGarbage>, Option<Vec<u8>>) {
         let (mut bodies, mut parts, mut rows, mut next) = (Vec::new(), 0, 0, None);
-        let mut last = from.to_vec();
+        let (mut last, mut redated) = (from.to_vec(), Batch::default());
+        let future_ms = self.now.wall_ms.saturating_add(self.config.message_life_ms);
         let scanned = self.storage.scan(Space::Dead, from, &[0xff; 32], &mut |key, row| {
             last = key.to_vec();
             if parts >= parts_max || rows >= ROWS_AT_ONCE {
@@ -234,11 +237,16 @@ impl ReplicaStep<'_> {
                 return Visit::Stop;
             }
             rows += 1;
-            if garbage_since(row).is_some_and(|since_ms| since_ms <= before_ms)
-                && let (Some((place, _)), Ok(body)) = (Place::parse(key), decode_garbage(row))
+            if garbage_since(row).is_some_and(|since_ms| since_ms <= before_ms || since_ms > future_ms)
+                && let (Some((place, _)), Ok(mut body)) = (Place::parse(key), decode_garbage(row))
             {
                 parts += body.manifest.parts.len().max(1);
-                bodies.push((key.to_vec(), place, body));
+                if body.since_ms <= before_ms {
+                    bodies.push((key.to_vec(), place, body));
+                } else if !self.is_planted(Planted::GarbageFromFutureKept) {
+                    body.since_ms = self.now.wall_ms;
+                    redated.put(Space::Dead, key.to_vec(), encode_garbage(&body));
+                }
             }
             Visit::Next
         });
@@ -246,6 +254,7 @@ impl ReplicaStep<'_> {
             // Goes on behind a damaged row, which keeps its chunks: at the next partition.
             next = next_partition(&last);
         }
+        self.write_changes(redated);
         (bodies, next)
     }
 

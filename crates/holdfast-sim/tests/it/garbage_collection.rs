@@ -73,6 +73,29 @@ fn delete(cluster: &mut SmallCluster, at: usize, w: u8) {
     assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
 }
 
+fn put_chunked(cluster: &mut SmallCluster, w: u8) {
+    let Request::Put(small) = put(settings(w), key("k")) else {
+        unreachable!()
+    };
+    let part = ManifestPart {
+        id: PartId(7),
+        number: 1,
+        size: 1,
+        chunk_bytes: 1,
+        checksums: Vec::new(),
+    };
+    let body = StoredBody::Chunked {
+        manifest: Manifest { parts: vec![part] },
+        commit_deadline_ms: u64::MAX,
+    };
+    let value = PutValue::Object {
+        etag: "large".into(),
+        headers: Vec::new(),
+        body,
+    };
+    cluster.ask_as(1, 0, Request::Put(Put { value, ..small }));
+}
+
 fn has_a_row(cluster: &SmallCluster, at: usize) -> bool {
     let mut rows = cluster.nodes[at].1.rows(Space::Rows);
     rows.any(|(key, _)| Place::parse(key).is_some_and(|(place, _)| place.bucket != SYSTEM_BUCKET))
@@ -137,30 +160,28 @@ fn a_deletion_from_the_future_hides_nothing_written_after_it() {
     assert!(!outlives_its_tombstone(Some(Planted::DoomedByTombstone)));
 }
 
+/// A single node has no other home that could collect for it.
+#[test]
+fn garbage_that_a_wrong_clock_has_noted_is_collected() {
+    for planted in [None, Some(Planted::GarbageFromFutureKept)] {
+        let mut cluster = with_bucket(1, planted);
+        put_chunked(&mut cluster, 1);
+        cluster.set_clock(0, YEAR_MS);
+        let answer = cluster.ask_as(2, 0, put(settings(1), key("k")));
+        assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+        cluster.set_clock(0, 0);
+        cluster.pass_ms(30 * 60_000);
+        assert!(cluster.nodes[0].0.garbage().bytes > 0, "readers still get their hour");
+        cluster.pass_ms(FORGOTTEN_MS);
+        assert_eq!(cluster.nodes[0].0.garbage().bytes == 0, planted.is_none());
+    }
+}
+
 #[test]
 fn freeing_space_skips_the_hour_but_not_the_gate() {
     for (planted, passes_gate) in [(None, true), (Some(Planted::GateLeftOut), false)] {
         let mut cluster = with_bucket(3, planted);
-        let Request::Put(small) = put(settings(3), key("k")) else {
-            unreachable!()
-        };
-        let part = ManifestPart {
-            id: PartId(7),
-            number: 1,
-            size: 1,
-            chunk_bytes: 1,
-            checksums: Vec::new(),
-        };
-        let body = StoredBody::Chunked {
-            manifest: Manifest { parts: vec![part] },
-            commit_deadline_ms: u64::MAX,
-        };
-        let value = PutValue::Object {
-            etag: "large".into(),
-            headers: Vec::new(),
-            body,
-        };
-        cluster.ask_as(1, 0, Request::Put(Put { value, ..small }));
+        put_chunked(&mut cluster, 3);
         delete(&mut cluster, 0, 3);
         let is_kept_after = |cluster: &mut SmallCluster, minutes: u64| {
             cluster.pass_ms(minutes * 60_000);

@@ -153,7 +153,8 @@ impl CollectOp {
             step.now.wall_ms.saturating_sub(ago_ms)
         });
         let until_ms = before_ms.max(asked_ms.unwrap_or(0));
-        let (due, next) = step.garbage_due(&step.gc.scan_from, until_ms, PARTS_AT_ONCE);
+        let from = core::mem::take(&mut step.gc.scan_from);
+        let (due, next) = step.garbage_due(&from, until_ms, PARTS_AT_ONCE);
         let is_turn = |(_, place, body): &FiledGarbage| {
             // An earlier home may not have been asked, so this one does not wait for it. Tombstones
             // keep their time, because they take hardly any space.
