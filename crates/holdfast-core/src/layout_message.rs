@@ -23,6 +23,8 @@ pub enum LayoutRequest {
     /// Which of these rows or chunks does the receiver not hold in this form?
     Lacks(ComparisonSubject, RangeRows),
     Merge(MovedRows),
+    /// When may the sender send a chunk of so many bytes?
+    Turn(u64),
 }
 
 /// An answer. What it tells of the disk is synced, except for digests and rows.
@@ -37,6 +39,8 @@ pub enum LayoutReply {
     /// One for each row or chunk of the request.
     Lacking(Vec<bool>),
     Merged,
+    /// Microseconds until the turn.
+    Wait(u64),
 }
 
 /// One member's part in the choice of the next layout.

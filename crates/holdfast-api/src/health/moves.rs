@@ -21,8 +21,8 @@ use crate::wording::{bytes_text, copies_text, duration_text, join_names, progres
 const STUCK_AFTER_S: u64 = 1_800;
 
 /// `filling`: new homes copy the records, and also the chunks if a bucket gets more copies. `moving`:
-/// chunks follow, and surplus copies go. `finishing`: drained members shut down, a member has not
-/// reported yet, or a bucket still shows its old number of copies
+/// chunks follow, and surplus copies go. `finishing`: drained members shut down, the members have not
+/// all reported yet, or a bucket still shows its old number of copies
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ChangePhase {
@@ -84,6 +84,7 @@ impl ClusterHealth<'_> {
             .buckets
             .iter()
             .find(|(_, row)| layout.settled_settings(*row) != *row);
+        let is_up = |node| self.members_up().any(|member| member.id == node);
         let (phase, sentence) = if layout.is_joint() {
             let what = match reports().map(|report| report.left_bytes).sum() {
                 _ if !layout.sends_chunks_first() => "copies the records".to_owned(),
@@ -110,6 +111,11 @@ impl ClusterHealth<'_> {
             (
                 ChangePhase::Finishing,
                 format!("Waiting for {awaited} to confirm that all data are in place."),
+            )
+        } else if layout.is_moving_chunks() && layout.chunk_holders().all(is_up) {
+            (
+                ChangePhase::Finishing,
+                "Waiting for the members to record that all data are in place.".to_owned(),
             )
         } else if let Some((name, _)) = outdated {
             (
@@ -218,7 +224,11 @@ impl ClusterHealth<'_> {
             "is off".to_owned()
         } else if dead.state == MemberState::Stopped {
             "leaves a stopped node alone".to_owned()
-        } else if serving < 3 || layout.is_changing() || self.members_up().count() + 1 < self.view.members.len() {
+        } else if serving < 3
+            || layout.is_changing()
+            || layout.lacks_copies_of_removed()
+            || self.members_up().count() + 1 < self.view.members.len()
+        {
             "cannot act now".to_owned()
         } else if serving <= usize::from(self.most_copies()) && layout.with_role(MemberRole::Spare).is_empty() {
             format!("does that after {} if a spare has joined", duration_text(wait_ms))

@@ -113,7 +113,7 @@ impl PlannedChange<'_> {
         };
         let mut members: Vec<_> = self.before.members().iter().map(describe).collect();
         members.sort_by(|one, other| one.name.cmp(&other.name));
-        let busiest = members.iter().map(|member| member.sends_bytes).max().unwrap_or(0);
+        let busiest = traffic.values().flatten().copied().max().unwrap_or(0);
         let [tolerates_meanwhile, tolerates_afterwards] = FailureTolerance::of(self.next, self.buckets, self.up);
         let mut preview = ChangePreview {
             summary: Vec::new(),

@@ -60,9 +60,14 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
         LayoutRefusal::WouldLoseData(partitions) => conflict(
             "would_lose_data",
             &format!(
-                "the removed members may hold the only copies of some writes in {} of {} partitions",
+                "the removed members may hold the only copies of some writes in {} of {} partitions{}",
                 partitions.len(),
-                layout.partition_count()
+                layout.partition_count(),
+                if layout.is_moving_chunks() {
+                    ", because an earlier change has not moved all data yet"
+                } else {
+                    ""
+                }
             ),
             "start one of them and drain it; if they are lost for good, `holdfast cluster remove --give-up` lists the \
              partitions and does without those writes",

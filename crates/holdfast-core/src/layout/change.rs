@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 
 use crate::ids::{BucketId, NodeId, Partition};
 use crate::layout::rebalance::rebalance;
-use crate::layout::{Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
+use crate::layout::{
+    Layout, LayoutSettings, LayoutStamp, Member, MemberRole, MovingChunks, OldHomes, PLACE_NAME_BYTES_MAX,
+};
 use crate::quorum::majority;
 
 /// A layout must fit into a message of 8 MiB, with room for the rest.
@@ -124,7 +126,7 @@ impl Layout {
             next.lists = rebalance(&next.lists, &serving);
         }
         next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
-        next.forget(&next.with_role(MemberRole::Gone));
+        next.forget_gone(self);
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
         }
@@ -137,14 +139,14 @@ impl Layout {
     /// The partitions in which these members may hold the only copies of a write.
     #[must_use]
     pub fn at_risk(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> Vec<Partition> {
-        // A member that is leaving may still hold chunks of any partition.
-        let is_former_home =
-            |node: &&NodeId| self.role(**node) == Some(MemberRole::Leaving) && !self.was_serving(**node);
-        let former_homes = gone.iter().filter(is_former_home).count();
+        // While chunks move, each of these may hold chunks of any partition, as did those removed before.
+        let holders = self.chunk_holders().filter(|node| gone.contains(node)).count();
+        let moving = self.moving.filter(|_| holders > 0);
+        let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
         let is_at_risk = |partition: &Partition| {
             quorums.iter().any(|(n, w)| {
                 let homes = self.old_list(*partition, *n);
-                let lost = homes.iter().filter(|home| gone.contains(home)).count() + former_homes;
+                let lost = lost_anywhere.unwrap_or_else(|| homes.iter().filter(|home| gone.contains(home)).count());
                 lost >= usize::from(*w).clamp(1, majority(homes.len()))
             })
         };
@@ -154,18 +156,25 @@ impl Layout {
     /// The next layout, once the new homes are filled.
     pub(crate) fn settled(&self) -> Self {
         let mut next = self.successor();
-        next.old = None;
+        (next.old, next.moving) = (None, Some(self.moving.unwrap_or_default()));
         next.copies
             .extend(self.changing_copies().map(|(bucket, [_, new])| (bucket, new)));
-        next.forget(&self.with_role(MemberRole::Gone));
+        next.forget_gone(self);
         next
     }
 
-    /// The next layout, once these members have handed over all that they held.
-    pub(crate) fn without(&self, empty: &[NodeId]) -> Self {
-        let mut next = self.successor();
-        next.forget(empty);
-        next
+    /// The next layout of a settled one, given who has handed over. Drained members that have done so
+    /// leave, and the chunks are on their homes once all have. `None`: there is nothing new.
+    pub(crate) fn after_handover(&self, has_handed_over: impl Fn(NodeId) -> bool) -> Option<Self> {
+        let mut empty = self.with_role(MemberRole::Leaving);
+        empty.retain(|node| has_handed_over(*node));
+        let moving = self.moving.filter(|_| !self.chunk_holders().all(&has_handed_over));
+        (!empty.is_empty() || moving != self.moving).then(|| {
+            let mut next = self.successor();
+            next.forget(&empty);
+            next.moving = moving;
+            next
+        })
     }
 
     fn successor(&self) -> Self {
@@ -174,8 +183,17 @@ impl Layout {
         next
     }
 
-    fn was_serving(&self, node: NodeId) -> bool {
+    pub(super) fn was_serving(&self, node: NodeId) -> bool {
         self.old.as_ref().is_some_and(|old| old.lists[0].contains(&node))
+    }
+
+    /// Forgets the gone members, and counts those whose chunks must still be copied from others.
+    fn forget_gone(&mut self, before: &Self) {
+        self.forget(&self.with_role(MemberRole::Gone));
+        let lost = before.chunk_holders().filter(|node| self.role(*node).is_none()).count();
+        self.moving = self.moving.map(|moving| MovingChunks {
+            removed: moving.removed.saturating_add(lost as u8),
+        });
     }
 
     /// Takes members out of the table, unless they are old homes.
@@ -331,7 +349,9 @@ mod tests {
         assert!(joint.voters().eq(base().voters()));
         assert!(joint.may_settle(3, |node| node == NodeId(5)) && !joint.may_settle(3, |node| node != NodeId(5)));
         assert_eq!(joint.settled().role(NodeId(1)), Some(MemberRole::Leaving));
-        assert!(!joint.settled().without(&[NodeId(1)]).is_changing());
+        assert_eq!(joint.settled().after_handover(|node| node != NodeId(1)), None);
+        let left = joint.settled().after_handover(|node| node == NodeId(1)).expect("news");
+        assert!(!left.is_changing() && left.is_moving_chunks());
     }
 
     #[test]
@@ -427,6 +447,39 @@ mod tests {
     }
 
     #[test]
+    fn a_member_counts_as_lost_until_its_chunks_are_copied() {
+        let remove = |layout: &Layout, id| after(layout, &change(&[Remove(NodeId(id))]));
+        let is_refused = |result| matches!(result, Err(LayoutRefusal::WouldLoseData(_)));
+        let without_1 = edited(&base(), &[Remove(NodeId(1))]).settled();
+        assert!(is_refused(remove(&without_1, 2)));
+        assert!(remove(&without_1, 5).is_ok(), "a spare holds nothing");
+        assert_eq!(without_1.after_handover(|node| node != NodeId(2)), None);
+        let copied = without_1.after_handover(|node| node != NodeId(5)).expect("news");
+        assert!(remove(&copied, 2).is_ok());
+
+        // One death during the move of another change loses nothing. A second one may.
+        let drained = edited(&base(), &[Drain(NodeId(1))]).settled();
+        assert!(remove(&drained, 2).is_ok());
+        assert!(is_refused(remove(&remove(&drained, 1).expect("allowed"), 2)));
+    }
+
+    #[test]
+    fn two_members_that_share_no_partition_may_have_shared_one_before() {
+        let in_zone = |id: u64| Member {
+            zone: format!("z{}", id % 3),
+            ..member(id)
+        };
+        let rezoned: Vec<_> = (1..=6).map(in_zone).map(Update).collect();
+        let moving = edited(&Layout::new((1..=6).map(member).collect(), 6), &rezoned).settled();
+        let whole_zone = change(&[Remove(NodeId(1)), Remove(NodeId(4))]);
+        assert!(matches!(
+            after(&moving, &whole_zone),
+            Err(LayoutRefusal::WouldLoseData(_))
+        ));
+        assert!(after(&moving.after_handover(|_| true).expect("news"), &whole_zone).is_ok());
+    }
+
+    #[test]
     fn forced_layouts_differ_and_outrank_all_before() {
         let force = |layout: &Layout, random| {
             after(
@@ -443,12 +496,12 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn any_history_keeps_the_old_homes_and_survives_encoding(
-                steps in proptest::collection::vec((0..8_usize, 1..8_u64, 1..8_u64), 0..24),
-            ) {
-                steps.into_iter().fold(base(), checked_step);
-            }
+        #[test]
+        fn any_history_keeps_the_old_homes_and_survives_encoding(
+            steps in proptest::collection::vec((0..8_usize, 1..8_u64, 1..8_u64), 0..24),
+        ) {
+            steps.into_iter().fold(base(), checked_step);
+        }
     }
 
     fn checked_step(layout: Layout, (kind, a, b): (usize, u64, u64)) -> Layout {

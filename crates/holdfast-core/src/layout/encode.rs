@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_stored_list_must_name_each_member_once() {
-        let mut layout = Layout::new(members(3), 1).without(&[]);
+        let mut layout = Layout::new(members(3), 1).settled();
         for list in [[1, 2, 2], [1, 2, 9]] {
             layout.lists[1] = list.map(NodeId).into();
             assert_eq!(

@@ -64,10 +64,20 @@ impl LayoutStamp {
 /// How changes are carried out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LayoutSettings {
-    /// What each member moves at most. 0: no limit.
+    /// What each member sends at most, and what it receives at most. 0: no limit.
     pub move_bytes_per_s: u64,
     /// The autopilot replaces a member that has been dead for this long. 0: never.
     pub replace_after_ms: u64,
+}
+
+impl LayoutSettings {
+    /// How long the throttle makes these bytes take, in microseconds.
+    pub(crate) fn move_us(self, bytes: u64) -> u64 {
+        bytes
+            .saturating_mul(1_000_000)
+            .checked_div(self.move_bytes_per_s)
+            .unwrap_or(0)
+    }
 }
 
 impl Default for LayoutSettings {
@@ -98,6 +108,15 @@ pub struct Layout {
     copies: BTreeMap<BucketId, u8>,
     /// `None`: the layout is settled.
     old: Option<OldHomes>,
+    /// `None`: all chunks are on their homes.
+    moving: Option<MovingChunks>,
+}
+
+/// Chunks follow a settled layout. Until then any member may be the former home that holds one.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+struct MovingChunks {
+    /// Dead members that were removed since all chunks were last on their homes.
+    removed: u8,
 }
 
 /// The serving members and the lists of the last settled layout.
@@ -143,6 +162,7 @@ impl Layout {
             lists: Vec::new(),
             copies: BTreeMap::new(),
             old: None,
+            moving: None,
         }
     }
 
@@ -246,7 +266,26 @@ impl Layout {
         self.old.is_some()
     }
 
-    /// Whether another layout will follow without an operator.
+    /// Whether some chunks may not be on their homes yet. Another layout says when they are.
+    #[must_use]
+    pub const fn is_moving_chunks(&self) -> bool {
+        self.moving.is_some()
+    }
+
+    /// Whether the chunks of a removed member are still being copied from the others.
+    #[must_use]
+    pub fn lacks_copies_of_removed(&self) -> bool {
+        self.moving.is_some_and(|moving| moving.removed > 0)
+    }
+
+    /// The members that may hold the only copy of a chunk.
+    pub fn chunk_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let leaving = self.roles.iter().filter(|(_, role)| **role == MemberRole::Leaving);
+        let former = leaving.map(|(node, _)| *node).filter(|node| !self.was_serving(*node));
+        self.old_list(Partition(0), N_ALL).iter().copied().chain(former)
+    }
+
+    /// Whether homes are changing, or a member is leaving.
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.is_joint() || self.roles.values().any(|role| *role == MemberRole::Leaving)

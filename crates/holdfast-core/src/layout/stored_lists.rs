@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::{BucketId, NodeId};
 use crate::layout::encode::{read_members, write_members};
-use crate::layout::{Layout, LayoutDecodeError, Member, MemberRole, OldHomes, PLACE_NAME_BYTES_MAX};
+use crate::layout::{Layout, LayoutDecodeError, Member, MemberRole, MovingChunks, OldHomes, PLACE_NAME_BYTES_MAX};
 
 const ROLES: [MemberRole; 4] = [
     MemberRole::Serving,
@@ -17,6 +17,10 @@ const ROLES: [MemberRole; 4] = [
     MemberRole::Leaving,
     MemberRole::Gone,
 ];
+
+/// The bits of the byte that says what is under way.
+const JOINT: u8 = 1;
+const MOVING_CHUNKS: u8 = 2;
 
 const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
     what: "preference list",
@@ -32,7 +36,10 @@ impl Layout {
         to.u64(self.settings.replace_after_ms);
         write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
         write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
-        to.flag(self.is_joint());
+        to.u8(u8::from(self.is_joint()) * JOINT + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS);
+        if let Some(moving) = self.moving {
+            to.u8(moving.removed);
+        }
         if let Some(old) = &self.old {
             to.flag(old.gives_up);
             write_members(to, &old.members);
@@ -60,7 +67,15 @@ impl Layout {
             .into_iter()
             .map(|(bucket, [n])| (bucket, n))
             .collect();
-        if from.flag("joint layout")? {
+        let under_way = from.u8()?;
+        if under_way > JOINT | MOVING_CHUNKS {
+            let (what, tag) = ("state of a layout", under_way);
+            return Err(DecodeError::BadTag { what, tag }.into());
+        }
+        if under_way & MOVING_CHUNKS != 0 {
+            self.moving = Some(MovingChunks { removed: from.u8()? });
+        }
+        if under_way & JOINT != 0 {
             let (gives_up, members) = (from.flag("giving up")?, read_members(from)?);
             let lists = self.read_lists(from, &members)?;
             self.old = Some(OldHomes {

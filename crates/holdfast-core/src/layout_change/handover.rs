@@ -2,7 +2,8 @@
 //! layout is settled, rows and chunks. It walks the disk again and again until nothing is left.
 //!
 //! Each page of the walk is offered to its homes, which say what they lack. A chunk is sent by the
-//! first home that holds it, so it travels once and all members share the work.
+//! first home that holds it, so it travels once and all members share the work. The sender first asks
+//! the receiver for a turn, so that many senders together keep to the receiver's throttle.
 //!
 //! **Invariant**: a former home drops a row or chunk only when every present home has synced it.
 
@@ -63,6 +64,15 @@ impl Offer {
         self.homes.iter().any(|(home, _)| *home == node)
     }
 
+    /// Whether another member is the first home that holds this chunk. In a joint layout, a new member
+    /// sends nothing yet.
+    fn has_other_sender(&self, step: &LayoutStep<'_>) -> bool {
+        let may_hold = |(home, holds): &&(NodeId, Option<bool>)| holds.unwrap_or_else(|| step.is_up(*home));
+        self.homes.iter().find(may_hold).is_some_and(|(first, _)| {
+            *first != step.me() && (!step.layout().is_joint() || step.layout().voters().any(|old| old == *first))
+        })
+    }
+
     fn note(&mut self, node: NodeId, holds: bool) {
         self.homes
             .iter_mut()
@@ -75,6 +85,8 @@ impl Offer {
 enum PageTask {
     Offer(NodeId),
     PlanSends,
+    /// The bytes of the chunk that is sent next.
+    AskForTurn(NodeId, u64),
     /// The number of an offer.
     Send(NodeId, usize),
     Drop,
@@ -301,21 +313,17 @@ impl HandoverOp {
 
     fn plan_sends(&mut self, step: &LayoutStep<'_>) {
         let is_row = self.what() != ComparisonSubject::Chunks;
+        let needs_turns = !is_row && step.layout().settings().move_bytes_per_s > 0;
         for (at, offer) in self.offers.iter().enumerate() {
-            let first_holder = offer
-                .homes
-                .iter()
-                .find(|(home, holds)| holds.unwrap_or_else(|| step.is_up(*home)));
-            if is_row
-                || first_holder.is_none_or(|(home, _)| *home == step.me())
-                || self.stalled_walks >= STALLED_WALKS_MAX
-// The first holder may be a new member, which sends nothing yet.
-|| step.layout().is_joint() && first_holder.is_some_and(|(home, _)| step.layout().voters().all(|old| old != *home))
-            {
-                for (home, _) in offer.homes.iter().filter(|(_, holds)| *holds == Some(false)) {
-                    self.walk.unsent_bytes += offer.bytes;
-                    self.tasks
-                        .extend((is_row || self.left_before.is_some()).then_some(PageTask::Send(*home, at)));
+            if !is_row && offer.has_other_sender(step) && self.stalled_walks < STALLED_WALKS_MAX {
+                continue;
+            }
+            for (home, _) in offer.homes.iter().filter(|(_, holds)| *holds == Some(false)) {
+                self.walk.unsent_bytes += offer.bytes;
+                if is_row || self.left_before.is_some() {
+                    let turn = PageTask::AskForTurn(*home, offer.bytes);
+                    self.tasks.extend(needs_turns.then_some(turn));
+                    self.tasks.push_back(PageTask::Send(*home, at));
                 }
             }
         }
@@ -380,7 +388,7 @@ impl HandoverOp {
         self.walk.waits_for = Some(home);
         let progress = self.next_task(step);
         self.tasks
-            .retain(|task| !matches!(task, PageTask::Send(to, _) if *to == home));
+            .retain(|task| !matches!(task, PageTask::AskForTurn(to, _) | PageTask::Send(to, _) if *to == home));
         progress
     }
 
@@ -418,7 +426,9 @@ impl Operation<LayoutLayer> for HandoverOp {
         };
         self.attempts += 1;
         match task {
-            PageTask::Offer(home) | PageTask::Send(home, _) if !step.is_up(home) || self.attempts > ATTEMPTS_MAX => {
+            PageTask::Offer(home) | PageTask::AskForTurn(home, _) | PageTask::Send(home, _)
+                if !step.is_up(home) || self.attempts > ATTEMPTS_MAX =>
+            {
                 self.pass_over(step, home)
             }
             PageTask::Offer(home) => {
@@ -444,6 +454,10 @@ impl Operation<LayoutLayer> for HandoverOp {
                 self.plan_sends(step);
                 self.next_task(step)
             }
+            PageTask::AskForTurn(home, bytes) => {
+                step.ask_about_layout(home, self.id, LayoutRequest::Turn(bytes));
+                self.wait_until(step.now.after_ms(RESEND_MS))
+            }
             PageTask::Send(home, at) => self.send(step, home, at),
             PageTask::Drop => self.drop_confirmed(step),
         }
@@ -461,6 +475,16 @@ impl Operation<LayoutLayer> for HandoverOp {
                 let offers = self.offers.iter_mut().filter(|offer| offer.is_for(from));
                 offers.zip(lacks).for_each(|(offer, lacks)| offer.note(from, !lacks));
                 self.next_task(step)
+            }
+            (
+                _,
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Wait(wait_us)),
+                    ..
+                },
+            ) => {
+                self.next_task(step);
+                self.wait_until(step.now.after_us(wait_us))
             }
             (
                 Some(PageTask::Send(_, at)),

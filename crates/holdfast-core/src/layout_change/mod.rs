@@ -4,7 +4,7 @@
 //! 2. `fill.rs` copies rows and registers to the new homes. Requests need both sets of homes meanwhile.
 //! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
 //! 4. `handover.rs` moves the chunks. Former homes drop what all present homes have confirmed.
-//! 5. `survey.rs` finds a drained member empty, and proposes a layout without it.
+//! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
 //!
 //! **Invariant**: each step follows from the layout and the disks alone, so any member goes on after
 //! a crash.
@@ -75,7 +75,10 @@ pub(crate) struct LayoutWork {
 impl LayoutWork {
     /// When the next look is due. The autopilot needs no timer, because gossip wakes the node.
     pub(crate) fn next_us(&self, layout: &Layout, state: &LayoutState, is_filling: bool) -> Option<u64> {
-        let is_busy = layout.is_changing() || state.handover != HandoverStage::Done || state.vote.accepted.is_some();
+        let is_busy = layout.is_changing()
+            || layout.is_moving_chunks()
+            || state.handover != HandoverStage::Done
+            || state.vote.accepted.is_some();
         (is_busy || is_filling || self.steering > 0).then_some(self.look_us)
     }
 }
@@ -118,7 +121,7 @@ impl<'a> LayoutStep<'a> {
         if self.work.steering > 0 || !self.is_first_voter() {
             return;
         }
-        if self.layout().is_changing() {
+        if self.layout().is_changing() || self.may_chunks_have_moved() {
             survey::SurveyOp::spawn(self);
         } else if let Some(member) = overdue
             && let Some(layout) = self.layout_without(member)
@@ -126,6 +129,13 @@ impl<'a> LayoutStep<'a> {
             self.tell(ClusterEvent::AutopilotRemoves { member });
             ChooseOp::propose(self, layout);
         }
+    }
+
+    /// Chunks may move for days, so the members are asked only when all of them could say yes.
+    fn may_chunks_have_moved(&self) -> bool {
+        self.layout().is_moving_chunks()
+            && self.layouts().handover == HandoverStage::Done
+            && self.layout().chunk_holders().all(|node| self.is_up(node))
     }
 
     /// One member proposes the next step, so that proposals seldom compete. Safety never depends on it.
@@ -143,11 +153,7 @@ impl<'a> LayoutStep<'a> {
     /// Counts moved bytes, and returns when the throttle allows the next ones.
     fn throttle(&mut self, bytes: u64) -> u64 {
         self.work.stats.bytes_moved += bytes;
-        self.now.after_us(
-            (bytes * 1_000_000)
-                .checked_div(self.layout().settings().move_bytes_per_s)
-                .unwrap_or(0),
-        )
+        self.now.after_us(self.layout().settings().move_us(bytes))
     }
 }
 

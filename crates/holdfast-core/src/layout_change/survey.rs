@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::bucket::Copies;
 use crate::ids::NodeId;
-use crate::layout::{Layout, MemberRole};
+use crate::layout::Layout;
 use crate::layout_change::{ChooseOp, LayoutLayer, LayoutStep};
 use crate::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::message::{Message, OpId};
@@ -38,10 +38,9 @@ impl SurveyOp {
 
     fn next_layout(&self, step: &LayoutStep<'_>) -> Option<Layout> {
         let layout = step.layout();
+        let has_handed_over = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
         if !layout.is_joint() {
-            let mut empty = layout.with_role(MemberRole::Leaving);
-            empty.retain(|node| self.reports.get(node).is_some_and(|report| report.has_handed_over));
-            return (!empty.is_empty()).then(|| layout.without(&empty));
+            return layout.after_handover(has_handed_over);
         }
         // A majority of the voters knows every bucket, and so every N for which homes must be filled.
         let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
@@ -58,8 +57,7 @@ impl SurveyOp {
         };
         // Every member knows from the layout which buckets change their N.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
-        let has_sent_chunks = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
-        let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_sent_chunks))
+        let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_handed_over))
             && heard >= majority(layout.voters().count())
             && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)))
             && layout

@@ -51,6 +51,8 @@ pub(crate) struct LayoutState {
     pub(crate) handover: HandoverStage,
     /// How often this node has written a row or chunk of which it is no home.
     pub(crate) strays_written: u64,
+    /// When the throttle lets the next chunk come in, in monotonic microseconds.
+    next_turn_us: u64,
 }
 
 fn read_meta<T: Field>(storage: &dyn Storage, key: &[u8]) -> Result<Option<T>, ReadError> {
@@ -82,7 +84,14 @@ impl LayoutState {
                 HandoverStage::Hints
             },
             strays_written: 0,
+            next_turn_us: 0,
         })
+    }
+
+    fn hand_over_again(&mut self, from: HandoverStage, batch: &mut Batch) {
+        self.handover = self.handover.min(from);
+        self.strays_written += 1;
+        batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
     }
 }
 
@@ -132,6 +141,8 @@ impl ReplicaStep<'_> {
         }
         self.replica.layouts.vote = LayoutVote::default();
         self.replica.layouts.has_vote_back = false;
+        // The turns may have been booked under a far lower throttle.
+        self.replica.layouts.next_turn_us = 0;
         if !self.is_planted(Planted::FillKeptAcrossLayouts) {
             self.replica.layouts.filled_from.clear();
         }
@@ -154,23 +165,30 @@ impl ReplicaStep<'_> {
     /// A write that began on a home may end on a former one. Its row must be handed over, too.
     pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
         if self.layout().stamp() != LayoutStamp::FOUNDING && !self.is_home_of(self.me(), place) {
-            let state = &mut self.replica.layouts;
-            state.handover = state.handover.min(HandoverStage::Rows);
-            state.strays_written += 1;
-            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+            self.replica.layouts.hand_over_again(HandoverStage::Rows, batch);
         }
     }
 
     /// A chunk may reach the disk of a former home after the handover has passed its place.
     pub(super) fn note_if_stray_chunk(&mut self, partition: Partition, bucket: BucketId) {
         let layout = self.layout();
-        if layout.stamp() != LayoutStamp::FOUNDING && !layout.is_home(self.me(), partition, self.copies_of(bucket)) {
-            let (state, mut batch) = (&mut self.replica.layouts, Batch::default());
-            state.handover = state.handover.min(HandoverStage::Chunks);
-            state.strays_written += 1;
-            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+        if layout.stamp() != LayoutStamp::FOUNDING
+            && !layout.is_home(self.me(), partition, self.copies_of(bucket))
+            && !self.is_planted(Planted::LateChunkKept)
+        {
+            let mut batch = Batch::default();
+            self.replica.layouts.hand_over_again(HandoverStage::Chunks, &mut batch);
             self.write_vote(batch);
         }
+    }
+
+    /// Books the next turn for a chunk, and returns how long its sender must wait, in microseconds.
+    /// All members may send to one new member, so only the receiver can keep to its throttle.
+    fn book_turn(&mut self, bytes: u64) -> u64 {
+        let takes_us = self.layout().settings().move_us(bytes);
+        let turn_us = self.layouts().next_turn_us.max(self.now.mono_us);
+        self.replica.layouts.next_turn_us = turn_us.saturating_add(takes_us);
+        turn_us - self.now.mono_us
     }
 
     /// Asks a member. This node answers itself without the network.
@@ -198,9 +216,10 @@ impl ReplicaStep<'_> {
             LayoutRequest::Fetch(space, wanted) => self.read_moved(*space, &wanted.rows).map(LayoutReply::Rows),
             LayoutRequest::Lacks(what, offered) => self.lacking(*what, &offered.rows).map(LayoutReply::Lacking),
             LayoutRequest::Merge(rows) => self.merge_moved(rows).map(|()| LayoutReply::Merged),
+            LayoutRequest::Turn(bytes) => Ok(LayoutReply::Wait(self.book_turn(*bytes))),
         };
         let seq = match result {
-            Err(_) | Ok(LayoutReply::Digests(_) | LayoutReply::Rows(_)) => WriteSeq(0),
+            Err(_) | Ok(LayoutReply::Digests(_) | LayoutReply::Rows(_) | LayoutReply::Wait(_)) => WriteSeq(0),
             Ok(_) => self.storage.last_write(),
         };
         self.reply_when_synced(seq, from, Message::LayoutReply { op, result });

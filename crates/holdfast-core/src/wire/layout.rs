@@ -52,6 +52,7 @@ tagged! {
     5 Fetch(space, rows);
     6 Lacks(what, rows);
     7 Merge(rows);
+    8 Turn(bytes);
 }
 
 tagged! {
@@ -62,6 +63,7 @@ tagged! {
     3 Rows(rows);
     4 Lacking(lacks);
     5 Merged;
+    6 Wait(wait_us);
 }
 
 impl Field for LayoutStamp {

@@ -63,6 +63,16 @@ pub fn joint() -> Arc<Layout> {
     Arc::new(settled().changed(&change, &QuorumsInUse::new()).expect("a layout"))
 }
 
+/// Seven members were removed while its chunks were moving. Only a running node makes such a layout.
+fn moving() -> Arc<Layout> {
+    let mut bytes = settled().encode();
+    bytes.pop();
+    bytes.extend([2, 7]);
+    let layout = Layout::decode(&bytes).expect("a layout");
+    assert!(layout.lacks_copies_of_removed() && !layout.is_joint());
+    Arc::new(layout)
+}
+
 pub fn vote() -> LayoutVote {
     LayoutVote {
         promised: Ballot { number: 4, run: 5 },
@@ -94,6 +104,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
     };
     vec![
         ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
+        ("layout-adopt-moving", ask(LayoutRequest::Adopt(moving()))),
         ("layout-report", ask(LayoutRequest::Report)),
         ("layout-prepare", ask(LayoutRequest::Prepare(BALLOT))),
         ("layout-accept", ask(LayoutRequest::Accept(BALLOT, joint()))),
@@ -104,6 +115,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
             ask(LayoutRequest::Lacks(ComparisonSubject::Chunks, rows())),
         ),
         ("layout-merge", ask(LayoutRequest::Merge(moved()))),
+        ("layout-turn", ask(LayoutRequest::Turn(0x0a0b))),
         ("layout-reply-choosing", report(true, false)),
         ("layout-reply-filled", report(false, true)),
         ("layout-reply-vote", reply(LayoutReply::Vote(vote()))),
@@ -111,6 +123,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         ("layout-reply-rows", reply(LayoutReply::Rows(moved()))),
         ("layout-reply-lacking", reply(LayoutReply::Lacking(vec![true, false]))),
         ("layout-reply-merged", reply(LayoutReply::Merged)),
+        ("layout-reply-wait", reply(LayoutReply::Wait(0x0c0d))),
         (
             "layout-reply-refused",
             Message::LayoutReply {

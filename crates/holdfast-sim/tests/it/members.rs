@@ -129,29 +129,6 @@ fn some_seeds_with_changes_hold_and_replay() {
     }
 }
 
-/// A bucket had gone from five copies to three, and its old and new homes were five together. The
-/// checker took these for five copies, and wanted three answers.
-#[test]
-fn a_read_in_a_joint_layout_is_judged_by_the_lowered_n() {
-    holds_with_changes(2115);
-}
-
-fn holds_with_changes(seed: u64) {
-    let options = RunOptions {
-        members: true,
-        ..RunOptions::default()
-    };
-    let report = run(seed, options);
-    assert!(report.violations.is_empty(), "{:?}", report.violations);
-}
-
-/// A chunk reached a former home after its handover, and stayed there.
-#[test]
-fn a_late_chunk_is_handed_over_too() {
-    holds_with_changes(9389);
-    holds_with_changes(9654);
-}
-
 #[test]
 fn a_refused_change_changes_nothing() {
     let mut cluster = cluster(3, 1, None);
@@ -319,12 +296,10 @@ fn holdings(cluster: &SmallCluster) -> BTreeMap<(usize, Vec<u8>), usize> {
 }
 
 const BYTES_PER_S: u64 = 100_000;
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// One node with 200 objects and 200 chunks, five spares, and a throttle.
-fn loaded_single_node() -> SmallCluster {
-    let mut cluster = cluster(1, 5, None);
-    for number in 1..=200 {
-        write(&mut cluster, 0, object(&format!("k{number}")));
+fn write_chunks(cluster: &mut SmallCluster, count: u128) {
+    for number in 1..=count {
         let id = ChunkId {
             part: PartId(number),
             index: 0,
@@ -334,20 +309,110 @@ fn loaded_single_node() -> SmallCluster {
             owner: key("k"),
             id,
             commit_deadline_ms: u64::MAX,
-            body: vec![7; 64 << 10].into(),
+            body: vec![7; CHUNK_BYTES].into(),
         };
         assert_eq!(cluster.ask(0, Request::WriteChunk(chunk)), Answer::ChunkWritten);
     }
+}
+
+fn chunk_count(cluster: &SmallCluster) -> usize {
+    holdings(cluster)
+        .values()
+        .filter(|bytes| **bytes == CHUNK_BYTES)
+        .count()
+}
+
+fn throttle(cluster: &mut SmallCluster, move_bytes_per_s: u64, autopilot_minutes: u64) {
+    let settings = LayoutSettings {
+        move_bytes_per_s,
+        replace_after_ms: autopilot_minutes * MINUTE_MS,
+    };
+    cluster.change(0, edits(&[Tune(settings)])).expect("chosen");
+}
+
+/// One node with 200 objects and 200 chunks, five spares, and a throttle.
+fn loaded_single_node() -> SmallCluster {
+    let mut cluster = cluster(1, 5, None);
+    for number in 1..=200 {
+        write(&mut cluster, 0, object(&format!("k{number}")));
+    }
+    write_chunks(&mut cluster, 200);
+    throttle(&mut cluster, BYTES_PER_S, 0);
     cluster
-        .change(
-            0,
-            edits(&[Tune(LayoutSettings {
-                move_bytes_per_s: BYTES_PER_S,
-                replace_after_ms: 0,
-            })]),
-        )
-        .expect("chosen");
-    cluster
+}
+
+#[test]
+fn many_senders_together_keep_to_the_throttle_of_a_new_member() {
+    let mut cluster = cluster(5, 1, None);
+    write_chunks(&mut cluster, 400);
+    throttle(&mut cluster, BYTES_PER_S, 0);
+    cluster.change(0, edits(&[Add(node_at(5))])).expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    let received = holdings(&cluster).into_iter().filter(|((at, _), _)| *at == 5);
+    let bytes_per_s = received.map(|(_, bytes)| bytes as u64).sum::<u64>() / 60;
+    assert!(
+        (BYTES_PER_S * 8 / 10..=BYTES_PER_S * 102 / 100).contains(&bytes_per_s),
+        "{bytes_per_s}"
+    );
+    throttle(&mut cluster, 0, 0);
+    cluster.pass_ms(10_000);
+    assert_eq!(chunk_count(&cluster), 3 * 400);
+}
+
+/// Each removal is harmless by the present homes, but together they would drop chunks.
+#[test]
+fn a_second_dead_member_stays_while_the_chunks_of_the_first_are_being_copied() {
+    let mut cluster = cluster(5, 0, None);
+    for (node, _) in &mut cluster.nodes {
+        node.set_disk(10 << 30, 100 << 30);
+    }
+    write_chunks(&mut cluster, 100);
+    throttle(&mut cluster, 1_000, 1);
+    cluster.isolate(4);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 1, 2, 3]);
+    cluster.isolate(3);
+    cluster.pass_ms(3 * MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 1, 2, 3], "the autopilot waits");
+    assert!(matches!(
+        cluster.change(0, edits(&[Remove(node_at(3))])),
+        Err(LayoutRefusal::WouldLoseData(_))
+    ));
+
+    (0..3).for_each(|other| cluster.join(3, other));
+    throttle(&mut cluster, 0, 1);
+    cluster.pass_ms(MINUTE_MS);
+    cluster.isolate(3);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 1, 2]);
+    assert_eq!(
+        holdings(&cluster)
+            .iter()
+            .filter(|((at, _), bytes)| *at < 3 && **bytes == CHUNK_BYTES)
+            .count(),
+        3 * 100
+    );
+}
+
+#[test]
+fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
+    for planted in [None, Some(Planted::LateChunkKept)] {
+        let mut cluster = cluster(3, 1, planted);
+        cluster.hold(0, 2);
+        write_chunks(&mut cluster, 30);
+        let mut late = cluster.copy_held(0, 2);
+        cluster.release(0, 2);
+        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+        cluster.pass_ms(20_000);
+        assert_eq!(chunk_count(&cluster), 3 * 30);
+        // The new stamp stands for a disk that was this slow to finish the writes.
+        for (_, envelope) in &mut late {
+            envelope.header.epoch = cluster.nodes[2].0.layout().epoch();
+        }
+        cluster.deliver(2, late);
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(chunk_count(&cluster) == 3 * 30, planted.is_none());
+    }
 }
 
 /// The layout was settled while most chunks still lay on the first node alone. When that node was
@@ -359,8 +424,10 @@ fn a_single_node_that_is_cut_off_while_it_grows_keeps_its_chunks() {
         .change(0, edits(&[Add(node_at(1)), Add(node_at(2))]))
         .expect("chosen");
     cluster.pass_ms(2 * MINUTE_MS);
-    let chunks = |cluster: &SmallCluster| holdings(cluster).values().filter(|bytes| **bytes == 64 << 10).count();
-    assert!((201..600).contains(&chunks(&cluster)), "the chunks are on their way");
+    assert!(
+        (201..600).contains(&chunk_count(&cluster)),
+        "the chunks are on their way"
+    );
     cluster.isolate(0);
     assert_eq!(
         cluster.change(1, edits(&[Remove(node_at(0))])),
@@ -368,7 +435,7 @@ fn a_single_node_that_is_cut_off_while_it_grows_keeps_its_chunks() {
     );
     (1..6).for_each(|other| cluster.join(0, other));
     cluster.pass_ms(7 * MINUTE_MS);
-    assert!(chunks(&cluster) == 600 && !cluster.nodes[0].0.layout().is_joint());
+    assert!(chunk_count(&cluster) == 600 && !cluster.nodes[0].0.layout().is_joint());
 }
 
 #[test]
