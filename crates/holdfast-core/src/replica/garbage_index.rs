@@ -416,9 +416,10 @@ impl ReplicaStep<'_> {
     }
 
     fn hints_held(&self, partitions: &[Partition]) -> HintsHeld {
-        // A row on a former home could bring back what was deleted, as a hint could (rule G3).
-        let may_hold_strays =
-            self.layouts().handover <= HandoverStage::Rows && !self.is_planted(Planted::CollectedBesideFormerHomes);
+        // A row on a former home could bring back what was deleted, as a hint could (rule G3). A joint
+        // layout drops no rows, even if its handover has gone on to the chunks.
+        let may_hold_strays = (self.layout().is_joint() || self.layouts().handover <= HandoverStage::Rows)
+            && !self.is_planted(Planted::CollectedBesideFormerHomes);
         let held = partitions.iter().map(|partition| {
             (
                 *partition,

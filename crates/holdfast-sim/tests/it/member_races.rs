@@ -3,7 +3,7 @@
 
 use holdfast_core::condition::WriteCondition;
 use holdfast_core::effect::ClientToken;
-use holdfast_core::layout::LayoutEdit::{Add, Cancel, Drain};
+use holdfast_core::layout::LayoutEdit::{Add, Cancel, Copies, Drain};
 use holdfast_core::layout::LayoutRefusal;
 use holdfast_core::layout_message::LayoutRequest::{self, Accept, Adopt, Lacks, Report};
 use holdfast_core::member::facts::Trust;
@@ -130,6 +130,19 @@ fn a_new_home_knows_what_the_old_ones_have_accepted() {
     });
 }
 
+/// Deletes the key, and lets the change go on after two hours. Returns whether the key is still gone.
+fn stays_deleted(cluster: &mut SmallCluster) -> bool {
+    let deletion = Put {
+        value: PutValue::Deletion,
+        ..object("k")
+    };
+    write(cluster, 0, deletion);
+    cluster.pass_ms(120 * MINUTE_MS);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(2 * MINUTE_MS);
+    !exists(cluster, 0, "k")
+}
+
 /// A former home hands its row over two hours after the object was deleted.
 #[test]
 fn a_former_home_brings_nothing_back() {
@@ -138,20 +151,29 @@ fn a_former_home_brings_nothing_back() {
         cluster.loses = |_, _, message| matches!(asked(message), Some(Lacks(..)));
         cluster.change(0, edits(&[replace(2, 3)])).expect("chosen");
         cluster.pass_ms(10_000);
-        write(
-            cluster,
-            0,
-            Put {
-                value: PutValue::Deletion,
-                ..object("k")
-            },
-        );
-        cluster.pass_ms(120 * MINUTE_MS);
-        cluster.loses = |_, _, _| false;
-        cluster.pass_ms(2 * MINUTE_MS);
+        let is_gone = stays_deleted(cluster);
         assert_eq!(members(cluster, 0), [0, 1, 3]);
-        !exists(cluster, 0, "k")
+        is_gone
     });
+}
+
+/// The fifth home is filled, but then the operator asks for four copies only. It keeps its row for as
+/// long as the layout is joint, although it has sent all its chunks.
+#[test]
+fn a_home_of_an_abandoned_plan_brings_nothing_back() {
+    for planted in [None, Some(Planted::CollectedBesideFormerHomes)] {
+        let mut cluster = cluster(5, 0, planted);
+        write(&mut cluster, 0, object("k"));
+        cluster.loses = |_, _, message| asked(message) == Some(&Report);
+        for to in [5, 4] {
+            let (bucket, from) = (BUCKET.id, BUCKET.n);
+            cluster
+                .change(0, edits(&[Copies { bucket, from, to }]))
+                .expect("chosen");
+            cluster.pass_ms(10_000);
+        }
+        assert_eq!(stays_deleted(&mut cluster), planted.is_none(), "with {planted:?}");
+    }
 }
 
 #[test]
