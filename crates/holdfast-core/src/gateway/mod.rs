@@ -396,7 +396,7 @@ impl GatewayTurn<'_> {
                     return self.forward(op, pending);
                 }
                 if let Some(pending) = self.reroute(pending, self.gateway.routes.has_layout_changed()) {
-                    self.effects.push(GatewayEffect::Answer(pending.token, answer));
+                    self.fail_unless_connecting(op, pending, answer);
                 }
             }
         }

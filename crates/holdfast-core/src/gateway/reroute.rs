@@ -1,10 +1,12 @@
 //! Looks up the route of a request again when none of its nodes takes it, because the members may
-//! have changed since the route was learned.
+//! have changed since the route was learned. It also waits for the connection to a new home.
 
 use crate::chord::Lookup;
 use crate::gateway::request::{PendingRequest, RequestStage};
-use crate::gateway::{CONNECT_WAIT_MS, GatewayTurn};
+use crate::gateway::{CONNECT_WAIT_MS, GatewayEffect, GatewayTurn};
 use crate::ids::Position;
+use crate::message::OpId;
+use crate::request::{Answer, WriteError, WriteFault};
 
 /// The first new route may come from a node that is behind itself.
 const REROUTES_MAX: u8 = 2;
@@ -34,5 +36,24 @@ impl GatewayTurn<'_> {
         let op = self.new_op();
         self.route(op, pending);
         None
+    }
+
+    /// Gives the client the last refusal. But a node that is no home and sees no home down expects this
+    /// gateway to ask one, and the connection to it may still be under way.
+    pub(super) fn fail_unless_connecting(&mut self, op: OpId, mut pending: PendingRequest, refusal: Answer) {
+        let are_homes_up = matches!(
+            &refusal,
+            Answer::WriteFailed(WriteError { fault: WriteFault::Unavailable { down, .. }, .. }) if down.is_empty()
+        );
+        let until_us = pending.connect_until_us;
+        if let RequestStage::Forwarding(attempt) = &mut pending.stage
+            && are_homes_up
+            && self.now.mono_us < until_us
+            && attempt.candidates().any(|node| !self.gateway.known_nodes.is_up(node))
+        {
+            attempt.leave_current();
+            return self.store_until(op, pending, until_us);
+        }
+        self.effects.push(GatewayEffect::Answer(pending.token, refusal));
     }
 }

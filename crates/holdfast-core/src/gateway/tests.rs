@@ -325,6 +325,53 @@ fn a_request_waits_for_a_connection() {
 }
 
 #[test]
+fn a_write_that_only_other_nodes_have_refused_waits_for_the_connection_to_its_home() {
+    let refuse = |test: &mut TestGateway, down: &[NodeId]| {
+        let (to, op, _) = test.sent_forward();
+        let fault = WriteFault::Unavailable {
+            needed: 1,
+            reached: 1,
+            down: down.to_vec(),
+        };
+        let state = StateChange::Unchanged;
+        let answer = Answer::WriteFailed(WriteError { state, fault });
+        test.receive(to, Message::ForwardReply { op, answer });
+    };
+    let refused = |down: &[NodeId]| {
+        let mut test = TestGateway::new(&[1]);
+        test.input(GatewayInput::Client(ClientToken(1), put()));
+        test.answer_route(&[2, 1]);
+        refuse(&mut test, down);
+        test
+    };
+    let mut test = refused(&[]);
+    test.input(GatewayInput::PeerUp(NodeId(2)));
+    assert_eq!(test.sent_forward().0, 2);
+
+    let mut test = refused(&[]);
+    test.pass_time();
+    refuse(&mut test, &[]);
+    assert!(matches!(test.answer(), Answer::WriteFailed(_)), "the wait has an end");
+    assert!(
+        matches!(refused(&[NodeId(2)]).answer(), Answer::WriteFailed(_)),
+        "nobody waits for a dead home"
+    );
+}
+
+#[test]
+fn a_home_that_was_slow_is_asked_before_one_that_has_refused() {
+    let mut test = TestGateway::new(&[1, 2]);
+    test.input(GatewayInput::Client(ClientToken(1), get()));
+    let (slow, _) = test.sent_find();
+    test.pass_time();
+    test.answer_route(&[1, 2]);
+    let (other, op, _) = test.sent_forward();
+    assert_ne!(other, slow);
+    test.receive(other, Message::ForwardReply { op, answer: damaged() });
+    assert_eq!(test.sent_forward().0, slow);
+}
+
+#[test]
 fn a_client_can_look_up_a_position() {
     let mut test = TestGateway::new(&[1, 2]);
     test.input(GatewayInput::Find(ClientToken(9), Position(1 << 40)));

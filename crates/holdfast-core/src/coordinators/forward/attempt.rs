@@ -33,6 +33,8 @@ pub(crate) struct ForwardAttempt {
     current: Option<NodeId>,
     /// Homes not asked yet in this round.
     untried: usize,
+    /// The last home that was asked has refused.
+    was_refused: bool,
     /// How often all homes have been asked.
     rounds: u32,
     /// How often any home was asked. After the first time, nobody can say that nothing has changed.
@@ -56,6 +58,7 @@ impl ForwardAttempt {
     pub(crate) fn new(candidates: VecDeque<NodeId>, deadline_us: u64) -> Self {
         Self {
             untried: candidates.len(),
+            was_refused: false,
             rounds: 0,
             candidates,
             current: None,
@@ -76,20 +79,20 @@ impl ForwardAttempt {
         self
     }
 
-    /// Chooses the home to ask now: the best one that is up, unresponsive ones last. `None`: none
-    /// is up.
+    /// Chooses the home to ask now: the best one that is up, unresponsive ones last. But after a
+    /// refusal, a home that was not asked yet is the better hope. `None`: none is up.
     pub(crate) fn next(
         &mut self,
         now: Now,
         is_up: impl Fn(NodeId) -> bool,
         is_unresponsive: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        if let Some(tried) = self.current.take() {
-            self.candidates.push_back(tried);
-        }
+        self.leave_current();
         let homes = self.candidates.iter().enumerate();
         let up = homes.filter(|(_, home)| is_up(**home));
-        let (at, _) = up.min_by_key(|(_, home)| is_unresponsive(**home))?;
+        let is_asked_in_vain = |at: usize| self.was_refused && at >= self.untried;
+        let (at, _) = up.min_by_key(|(at, home)| (is_asked_in_vain(*at), is_unresponsive(**home)))?;
+        self.was_refused = false;
         let home = self.candidates.remove(at)?;
         self.current = Some(home);
         self.lease_until_us = 0;
@@ -104,6 +107,11 @@ impl ForwardAttempt {
         let wait_ms = (LEASE_WAIT_MS << self.rounds.min(8)).min(NEXT_HOME_MS);
         self.wait_until(now.after_ms(wait_ms));
         Some(home)
+    }
+
+    /// Takes the write from the current home, which becomes the last candidate.
+    pub(crate) fn leave_current(&mut self) {
+        self.candidates.extend(self.current.take());
     }
 
     fn wait_until(&mut self, until_us: u64) {
@@ -130,7 +138,7 @@ impl ForwardAttempt {
 
     /// Notes that the current home has changed nothing, so its ticks need not be covered.
     pub(crate) fn refused(&mut self) {
-        self.granted_up_to = self.granted_before;
+        (self.granted_up_to, self.was_refused) = (self.granted_before, true);
     }
 
     /// Whether the next home must be tried because the connection to this member is lost. Not while
