@@ -64,9 +64,9 @@ with check("each node tells its successors, its predecessor and its fingers, and
         seen.append(node)
         node = follows[node]
     assert len(seen) == len(tables), "one ring of all"
-    # Fingers come one a round.
+    # Fingers come one a round. A node that owns half of the ring is its own last finger, and lists none, so two are asked.
     began = time.monotonic()
-    while "2^63" not in (said := shell(f"connect {at(2)}\nget_info\n")) and time.monotonic() - began < 30:
+    while "2^63" not in (said := shell(f"connect {at(2)}\nget_info\nconnect {at(3)}\nget_info\n")) and time.monotonic() - began < 30:
         time.sleep(0.5)
     assert "predecessor" in said and "successors" in said and "2^63" in said, said
 
