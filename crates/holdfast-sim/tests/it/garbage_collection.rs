@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use holdfast_core::bucket::{Bucket, BucketAccess, BucketState, Conflict};
-use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
-use holdfast_core::ids::{ObjectKey, PartId, SYSTEM_BUCKET};
+use holdfast_core::content::StoredBody;
+use holdfast_core::ids::{ObjectKey, SYSTEM_BUCKET};
 use holdfast_core::place::Place;
 use holdfast_core::planted::Planted;
 use holdfast_core::registry::{RegistryEntry, bucket_row_key, system_settings};
@@ -15,7 +15,7 @@ use holdfast_core::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
 use holdfast_core::storage::Space;
 use holdfast_core::wire::rows::encode_entry;
 
-use crate::small_cluster::{SmallCluster, key, put, settings};
+use crate::small_cluster::{SmallCluster, chunked_value, key, put, settings};
 
 /// Longer than the nodes need to remove a tombstone.
 const FORGOTTEN_MS: u64 = 3 * 3_600_000;
@@ -77,22 +77,7 @@ fn put_chunked(cluster: &mut SmallCluster, w: u8) {
     let Request::Put(small) = put(settings(w), key("k")) else {
         unreachable!()
     };
-    let part = ManifestPart {
-        id: PartId(7),
-        number: 1,
-        size: 1,
-        chunk_bytes: 1,
-        checksums: Vec::new(),
-    };
-    let body = StoredBody::Chunked {
-        manifest: Manifest { parts: vec![part] },
-        commit_deadline_ms: u64::MAX,
-    };
-    let value = PutValue::Object {
-        etag: "large".into(),
-        headers: Vec::new(),
-        body,
-    };
+    let value = chunked_value();
     cluster.ask_as(1, 0, Request::Put(Put { value, ..small }));
 }
 

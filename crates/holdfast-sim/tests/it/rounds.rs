@@ -3,7 +3,7 @@
 
 use holdfast_core::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::condition::{Unmet, WriteCondition};
-use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::content::{Manifest, StoredBody};
 use holdfast_core::garbage::{GcReply, GcRequest};
 use holdfast_core::ids::{NodeId, PartId, UploadId};
 use holdfast_core::member::facts::Trust;
@@ -20,7 +20,7 @@ use holdfast_core::storage::{Space, Storage};
 use holdfast_sim::coverage::{Coverage, Situation};
 use holdfast_sim::run::{RunOptions, run};
 
-use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, settings};
+use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, settings};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -358,22 +358,7 @@ fn an_unfinished_proposal_does_not_bring_back_what_was_deleted() {
 #[test]
 fn the_chunks_of_an_unfinished_proposal_are_no_garbage() {
     let (mut cluster, [a, b, c]) = cluster(None);
-    let part = ManifestPart {
-        id: PartId(7),
-        number: 1,
-        size: 1,
-        chunk_bytes: 1,
-        checksums: Vec::new(),
-    };
-    let body = StoredBody::Chunked {
-        manifest: Manifest { parts: vec![part] },
-        commit_deadline_ms: u64::MAX,
-    };
-    let value = PutValue::Object {
-        etag: "large".into(),
-        headers: Vec::new(),
-        body,
-    };
+    let value = chunked_value();
     propose(
         &mut cluster,
         [a, b, c],

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::bucket::BucketSettings;
 use holdfast_core::config::{DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
-use holdfast_core::content::StoredBody;
+use holdfast_core::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::effect::{ClientToken, Effect};
 use holdfast_core::event::ClusterEvent;
 use holdfast_core::fingerprint::FingerprintKey;
-use holdfast_core::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, RequestId};
+use holdfast_core::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, PartId, RequestId};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::message::{Envelope, Message};
 use holdfast_core::node::{Input, Node};
@@ -66,6 +66,26 @@ pub(crate) fn put(settings: BucketSettings, key: ObjectKey) -> Request {
         wait_all: false,
         condition: None,
     })
+}
+
+/// An object whose body is one chunk of part 7, without a commit deadline.
+pub(crate) fn chunked_value() -> PutValue {
+    let part = ManifestPart {
+        id: PartId(7),
+        number: 1,
+        size: 1,
+        chunk_bytes: 1,
+        checksums: Vec::new(),
+    };
+    let body = StoredBody::Chunked {
+        manifest: Manifest { parts: vec![part] },
+        commit_deadline_ms: u64::MAX,
+    };
+    PutValue::Object {
+        etag: "large".into(),
+        headers: Vec::new(),
+        body,
+    }
 }
 
 /// Nodes 1 to n at indexes 0 to n − 1. Messages between them arrive at once and in order. Time
