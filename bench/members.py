@@ -154,7 +154,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default="target/release/holdfast")
     parser.add_argument("--mib", type=int, default=1000, help="objects of 1 MiB to store")
-    parser.add_argument("--throttle", default="64MiB", help="for each node, as in `holdfast cluster tune`")
+    parser.add_argument("--throttle", default="64MiB", help="for all nodes together, as in `holdfast cluster tune`")
     parser.add_argument("--port-base", type=int, default=17500)
     options = parser.parse_args()
     # A drained node answers for this long after its last byte.

@@ -113,13 +113,14 @@ impl PlannedChange<'_> {
         };
         let mut members: Vec<_> = self.before.members().iter().map(describe).collect();
         members.sort_by(|one, other| one.name.cmp(&other.name));
-        let busiest = traffic.values().flatten().copied().max().unwrap_or(0);
+        let takes_us = |(node, [sends, receives]): (&NodeId, &[u64; 2])| self.next.move_us(*node, *sends.max(receives));
+        let longest_us = traffic.iter().map(takes_us).max().unwrap_or(0);
         let [tolerates_meanwhile, tolerates_afterwards] = FailureTolerance::of(self.next, self.buckets, self.up);
         let mut preview = ChangePreview {
             summary: Vec::new(),
             warnings: Vec::new(),
             bytes: moves.iter().map(|planned| planned.bytes).sum(),
-            duration_s: busiest.checked_div(self.next.settings().move_bytes_per_s),
+            duration_s: (self.next.settings().move_bytes_per_s > 0).then_some(longest_us / 1_000_000),
             balance: self.balance(&after),
             members,
             buckets: self.edited_buckets(),
@@ -206,7 +207,7 @@ impl PlannedChange<'_> {
             }
             None => format!("About {bytes} will move, without a throttle."),
             Some(seconds) => format!(
-                "About {bytes} will move. That takes at least {} at {}/s for each member.",
+                "About {bytes} will move. That takes at least {} at {}/s for each host.",
                 duration_text(seconds.max(1).saturating_mul(1_000)),
                 bytes_text(self.next.settings().move_bytes_per_s)
             ),

@@ -38,7 +38,7 @@ pub(crate) struct ChangeRequest {
     copies: BTreeMap<String, u8>,
     /// Undoes a change that is in the phase `filling`
     cancel: bool,
-    /// What each member sends at most, and receives at most. 0: no limit
+    /// What each host sends at most, and receives at most. 0: no limit
     move_bytes_per_s: Option<u64>,
     /// The autopilot replaces a member that is dead for this long. 0: never
     replace_after_s: Option<u32>,

@@ -38,7 +38,7 @@ pub(super) struct LayoutStatus {
     /// Sorted by name
     buckets: Vec<BucketCopies>,
     progress: ChangeProgress,
-    /// What each member sends at most, and receives at most. 0: no limit
+    /// What each host sends at most, and receives at most. 0: no limit
     move_bytes_per_s: u64,
     /// The autopilot replaces a member that is dead for this long. 0: never
     replace_after_s: u64,

@@ -64,20 +64,10 @@ impl LayoutStamp {
 /// How changes are carried out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LayoutSettings {
-    /// What each member sends at most, and what it receives at most. 0: no limit.
+    /// What each host sends at most, and what it receives at most. 0: no limit.
     pub move_bytes_per_s: u64,
     /// The autopilot replaces a member that has been dead for this long. 0: never.
     pub replace_after_ms: u64,
-}
-
-impl LayoutSettings {
-    /// How long the throttle makes these bytes take, in microseconds.
-    pub(crate) fn move_us(self, bytes: u64) -> u64 {
-        bytes
-            .saturating_mul(1_000_000)
-            .checked_div(self.move_bytes_per_s)
-            .unwrap_or(0)
-    }
 }
 
 impl Default for LayoutSettings {
@@ -249,6 +239,19 @@ impl Layout {
             .collect()
     }
 
+    /// How long the throttle makes a member take to send these bytes, or to receive them, in microseconds.
+    /// The members of one host share its link and its processors, and so they share its throttle.
+    #[must_use]
+    pub fn move_us(&self, node: NodeId, bytes: u64) -> u64 {
+        let host = self.member(node).map(|member| &member.host);
+        let moves_data = |id| matches!(self.role(id), Some(MemberRole::Serving | MemberRole::Leaving));
+        let on_host = self.members.iter().filter(|other| Some(&other.host) == host);
+        let sharing = on_host.filter(|other| moves_data(other.id)).count().max(1);
+        let time_us =
+            (u128::from(bytes) * 1_000_000 * sharing as u128).checked_div(self.settings.move_bytes_per_s.into());
+        time_us.unwrap_or(0).try_into().unwrap_or(u64::MAX)
+    }
+
     /// Where a member was when it joined. `None` for a founder.
     #[must_use]
     pub fn address(&self, node: NodeId) -> Option<&str> {
@@ -303,5 +306,27 @@ impl Layout {
             && !self.is_joint()
             && !before.is_joint()
             && self.lists == before.lists
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_members_of_a_host_that_move_data_share_its_throttle() {
+        let member = |(id, host): (u64, &str)| Member {
+            id: NodeId(id),
+            name: alloc::format!("n{id}"),
+            zone: String::new(),
+            host: host.into(),
+            capacity_bytes: 1,
+        };
+        let mut layout = Layout::new((1..).zip(["a", "b", "b", "b"]).map(member).collect(), 2);
+        layout.roles = [(NodeId(3), MemberRole::Leaving), (NodeId(4), MemberRole::Spare)].into();
+        assert_eq!(layout.move_us(NodeId(1), 64 << 20), 1_000_000);
+        assert_eq!(layout.move_us(NodeId(2), 64 << 20), 2_000_000);
+        layout.settings.move_bytes_per_s = 0;
+        assert_eq!(layout.move_us(NodeId(2), 64 << 20), 0);
     }
 }

@@ -9,19 +9,24 @@ use alloc::sync::Arc;
 
 use crate::effect::{ClientToken, Effect};
 use crate::ids::NodeId;
-use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp, MemberRole};
 use crate::layout_change::{LayoutLayer, LayoutStep, plan};
 use crate::layout_message::{LayoutReply, LayoutRequest};
+use crate::member::facts::Trust;
 use crate::message::{Message, OpId};
 use crate::operation::{Operation, Progress, RESEND_MS};
 use crate::quorum::majority;
 use crate::random::SeededRandom;
 use crate::register::Ballot;
 
-/// How long a choice is tried, in milliseconds.
-const CHOOSE_MS: u64 = 15_000;
+/// How long a choice is tried, in microseconds.
+const CHOOSE_US: u64 = 15_000_000;
 /// A voter finishes a choice by itself after this long, in microseconds.
 const FINISH_AFTER_US: u64 = 3_000_000;
+/// How long a choice waits for a spare that is starting, in microseconds. Its own wait is shorter (rule S1).
+const STARTING_WAIT_US: u64 = 7_000_000;
+/// Between two looks at such a spare, in milliseconds.
+const STARTING_LOOK_MS: u64 = 50;
 /// The longest pause after a higher ballot was met, in microseconds.
 const BACKOFF_US_MAX: u32 = 500_000;
 
@@ -45,7 +50,7 @@ pub(crate) struct ChooseOp {
     votes: BTreeSet<NodeId>,
     prepared_us: u64,
     wake_us: u64,
-    deadline_us: u64,
+    begun_us: u64,
 }
 
 impl ChooseOp {
@@ -83,13 +88,28 @@ impl ChooseOp {
             votes: BTreeSet::new(),
             prepared_us: 0,
             wake_us: 0,
-            deadline_us: step.now.after_ms(CHOOSE_MS),
+            begun_us: step.now.mono_us,
         };
         step.work.steering += 1;
         step.begun.push(Box::new(op));
     }
 
+    /// A node answers no read until the others have confirmed its disk. As one of two homes, it would
+    /// make reads fail.
+    fn adds_starting_spare(&self, step: &LayoutStep<'_>) -> bool {
+        let is_starting = |node| {
+            let facts = step.membership.gossip.facts_of(node);
+            step.is_up(node) && facts.is_none_or(|facts| facts.trust == Trust::Unconfirmed)
+        };
+        let mut spares = step.layout().with_role(MemberRole::Spare).into_iter();
+        spares.any(|spare| self.own.is_serving(spare) && is_starting(spare))
+    }
+
     fn prepare(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        if step.now.mono_us < self.begun_us + STARTING_WAIT_US && self.adds_starting_spare(step) {
+            self.wake_us = step.now.after_ms(STARTING_LOOK_MS);
+            return Progress::Until(self.wake_us);
+        }
         let seen = self.ballot.max(step.layouts().vote.promised);
         (self.ballot, self.prepared_us) = (step.ballot_above(seen), step.now.mono_us);
         self.enter(step, ChoicePhase::Preparing(None))
@@ -188,7 +208,7 @@ impl Operation<LayoutLayer> for ChooseOp {
     }
 
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        if step.now.mono_us >= self.deadline_us {
+        if step.now.mono_us >= self.begun_us + CHOOSE_US {
             let refusal = if self.is_own_proposed {
                 LayoutRefusal::Undecided
             } else {

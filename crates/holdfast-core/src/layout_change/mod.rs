@@ -153,7 +153,7 @@ impl<'a> LayoutStep<'a> {
     /// Counts moved bytes, and returns when the throttle allows the next ones.
     fn throttle(&mut self, bytes: u64) -> u64 {
         self.work.stats.bytes_moved += bytes;
-        self.now.after_us(self.layout().settings().move_us(bytes))
+        self.now.after_us(self.layout().move_us(self.me(), bytes))
     }
 }
 

@@ -10,6 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::bucket::Copies;
+use crate::content::CHUNK_BYTES;
 use crate::ids::{BucketId, NodeId, Partition};
 use crate::layout::{Layout, LayoutStamp, N_ALL};
 use crate::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote};
@@ -185,7 +186,7 @@ impl ReplicaStep<'_> {
     /// Books the next turn for a chunk, and returns how long its sender must wait, in microseconds.
     /// All members may send to one new member, so only the receiver can keep to its throttle.
     fn book_turn(&mut self, bytes: u64) -> u64 {
-        let takes_us = self.layout().settings().move_us(bytes);
+        let takes_us = self.layout().move_us(self.me(), bytes.min(CHUNK_BYTES.into()));
         let turn_us = self.layouts().next_turn_us.max(self.now.mono_us);
         self.replica.layouts.next_turn_us = turn_us.saturating_add(takes_us);
         turn_us - self.now.mono_us

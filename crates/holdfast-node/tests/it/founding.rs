@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -35,6 +37,30 @@ type Running = JoinHandle<Result<FoundedMember, FoundingError>>;
 
 fn run(founder: Founder, listener: Arc<TcpListener>) -> Running {
     tokio::spawn(founder.run(listener, payload))
+}
+
+/// Stands for a process. An aborted task would leave the tasks that it has spawned, and those still write files.
+pub struct Killable {
+    stop: oneshot::Sender<()>,
+    ended: JoinHandle<()>,
+}
+
+impl Killable {
+    pub fn spawn(work: impl Future<Output: Send> + Send + 'static) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        let ended = tokio::task::spawn_blocking(move || {
+            let runtime = Runtime::new().expect("runtime");
+            runtime.spawn(work);
+            let _ = stopped.blocking_recv();
+        });
+        Self { stop, ended }
+    }
+
+    /// Returns when none of its tasks runs any more.
+    pub async fn kill(self) {
+        drop(self.stop);
+        self.ended.await.expect("ends");
+    }
 }
 
 fn joining(data: &Path, founder: SocketAddr, token: JoinToken, description: NodeDescription) -> JoinConfig {
@@ -153,8 +179,8 @@ async fn both_sides_may_be_killed_and_ids_stay() {
     let (founder_data, joiner_data) = (scratch.directory("f"), scratch.directory("a"));
     let founder = open(&founder_data, 3, address);
     let token = founder.token();
-    let running = run(founder, listener.clone());
-    let joiner = tokio::spawn(join(joining(
+    let running = Killable::spawn(founder.run(listener.clone(), payload));
+    let joiner = Killable::spawn(join(joining(
         &joiner_data,
         address,
         token,
@@ -166,9 +192,8 @@ async fn both_sides_may_be_killed_and_ids_stay() {
     while !std::fs::read(founder_data.join("identity.founding")).is_ok_and(recorded) {
         sleep(Duration::from_millis(10)).await;
     }
-    joiner.abort();
-    running.abort();
-    let _ = running.await;
+    joiner.kill().await;
+    running.kill().await;
     // The founder restarts with the same token and registrations, and the joining node with its
     // key.
     let founder = open(&founder_data, 3, address);

@@ -2,7 +2,7 @@
 //! later, a shared secret, and a founder that restarts in between.
 
 use crate::cluster::{TestDirectory, describe, listener};
-use crate::founding::{payload, serve};
+use crate::founding::{Killable, payload, serve};
 use holdfast_node::founding::{
     CredentialSource, FoundConfig, FoundedMember, Founder, FoundingError, JoinConfig, RegisteredWith, Seeds,
     SharedSecret, join,
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -121,18 +121,6 @@ async fn a_wrong_secret_registers_nobody_until_it_is_set_right() {
     soon(joining).await.expect("task").expect("join");
 }
 
-/// Relays one connection to the founder until the task is aborted.
-async fn line_to(founder: SocketAddr) -> (JoinHandle<()>, SocketAddr) {
-    let (listener, address) = listener().await;
-    let carry = async move {
-        let (mut near, _) = listener.accept().await.expect("accept");
-        drop(listener);
-        let mut far = TcpStream::connect(founder).await.expect("connect");
-        let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
-    };
-    (tokio::spawn(carry), address)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_founder_may_restart_during_and_after_the_founding() {
     let scratch = TestDirectory::new();
@@ -141,17 +129,13 @@ async fn the_founder_may_restart_during_and_after_the_founding() {
     std::fs::write(&secret_file, SECRET).expect("writes");
     let (founder_data, joiner_data) = (scratch.directory("f"), scratch.directory("a"));
     let by_secret = || CredentialSource::SecretFile(secret_file.clone());
-    let running = found(&founder_data, 3, &listener, address);
-    let (line, through) = line_to(address).await;
-    let a = joins(&joiner_data, "a", &format!("{through},{address}"), by_secret());
+    let first_run = Killable::spawn(open(&founder_data, 3, address, Some(SECRET)).run(listener.clone(), payload));
+    let a = joins(&joiner_data, "a", &address.to_string(), by_secret());
     let recorded = |bytes: Vec<u8>| bytes.windows(12).any(|text| text == b"127.0.0.1:97");
     while !std::fs::read(founder_data.join("identity.founding")).is_ok_and(recorded) {
         sleep(Duration::from_millis(10)).await;
     }
-    // The connections of a killed process would end. Here the relay ends them.
-    running.abort();
-    line.abort();
-    let _ = running.await;
+    first_run.kill().await;
     let running = found(&founder_data, 3, &listener, address);
     let b = joins(&scratch.directory("b"), "b", &address.to_string(), by_secret());
     // The founder may found the cluster before `a` has returned, because `a` is registered. Then

@@ -240,7 +240,10 @@ impl RacingClients {
     /// Returns the call if the client repeats it now.
     fn failed(&mut self, mut call: Call, may_have_changed: bool, now_us: u64, monitor: &mut Monitor) -> Option<Call> {
         call.may_have_changed |= may_have_changed;
-        let must_succeed = self.phase != Phase::Racing && !matches!(call.purpose, Purpose::Bucket(_));
+        // Only a round leaves a receipt. A plain write that was replaced, and left siblings, stays unknown (rule D7).
+        let may_stay_unknown = self.phase == Phase::Settling && call.is_plain_write() && call.may_have_changed;
+        let must_succeed =
+            self.phase != Phase::Racing && !matches!(call.purpose, Purpose::Bucket(_)) && !may_stay_unknown;
         if must_succeed || self.rng.per_mille(600) {
             return Some(call);
         }
@@ -254,6 +257,10 @@ impl RacingClients {
 }
 
 impl Call {
+    const fn is_plain_write(&self) -> bool {
+        matches!(&self.what, Request::Put(put) if !put.needs_round())
+    }
+
     const fn is_round(&self) -> bool {
         matches!(&self.what, Request::Put(put) if put.needs_round())
     }

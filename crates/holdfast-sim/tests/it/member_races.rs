@@ -237,3 +237,14 @@ fn a_drained_node_that_takes_all_for_dead_still_learns_that_it_has_left() {
     cluster.pass_ms(MINUTE_MS);
     assert_eq!(members(&cluster, 3), [0, 1, 2]);
 }
+
+/// The new node waits for the word of a spare that it cannot reach. It would be one of two homes.
+#[test]
+fn a_spare_that_is_starting_becomes_a_home_when_it_can_answer() {
+    let mut cluster = cluster(2, 1, None);
+    write(&mut cluster, 0, object("k"));
+    cluster.loses = |from, to, _| (from, to) == (2, 3);
+    cluster.add_spare();
+    cluster.change(0, edits(&[replace(1, 3)])).expect("chosen");
+    assert!(exists(&mut cluster, 0, "k"));
+}

@@ -20,7 +20,7 @@ use holdfast_core::storage::{Space, Storage};
 use holdfast_sim::coverage::{Coverage, Situation};
 use holdfast_sim::run::{RunOptions, run};
 
-use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, settings};
+use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, node_at, settings};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -471,4 +471,23 @@ fn an_upload_in_a_strict_bucket_is_completed_or_aborted() {
         assert_eq!(fault_of(cluster.answer()), Some(WriteFault::NoSuchUpload));
         assert_eq!(read(&mut cluster, b), [object]);
     }
+}
+
+/// The second home runs a round while it cannot reach the first one. When it can again, it is outbid.
+#[test]
+fn a_proposer_that_is_outbid_leaves_its_writes_to_the_first_home() {
+    let (mut cluster, [first, second, third]) = cluster(None);
+    cluster.part(first, second);
+    cluster.hold(second, third);
+    cluster.begin(1, second, swap("newer", "newest"));
+    for (id, write) in (2..).zip([create("old"), swap("old", "new"), swap("new", "newer")]) {
+        assert!(wins(&cluster.ask_as(id, first, write)));
+    }
+    cluster.join(first, second);
+    cluster.release(second, third);
+    let Answer::Put(outcome) = cluster.answer() else {
+        panic!("the write failed")
+    };
+    assert_eq!(outcome.coordinator, node_at(first));
+    assert_eq!(read(&mut cluster, third), ["newest"]);
 }

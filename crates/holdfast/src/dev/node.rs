@@ -68,9 +68,8 @@ impl DevNode {
             "# Written by `holdfast dev`.".to_owned(),
             text("data", &self.data().to_string_lossy()),
             text("name", &self.name()),
-            // Copies are spread over hosts, and a test cluster should behave like one of several
-            // machines.
-            text("host", &self.name()),
+            // The nodes of one host share the throttle for moving data.
+            text("host", "localhost"),
             text("s3_bind", &format!("127.0.0.1:{}", self.s3_port)),
             text("rest_bind", &format!("127.0.0.1:{}", self.rest_port)),
             text("node_bind", &format!("127.0.0.1:{}", self.node_port)),

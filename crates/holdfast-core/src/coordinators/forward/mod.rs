@@ -1,5 +1,5 @@
-//! Forwards a write to a home of its key (rules Q1, D7), because this node is none, or because its
-//! own copy is damaged.
+//! Forwards a write to a home of its key (rules Q1, D7), because this node is none, because its own
+//! copy is damaged, or because that home should run the key's rounds.
 //!
 //! Another home is tried only with the same request id and within the deadline. So a home
 //! recognises a write whose answer was lost.
@@ -63,6 +63,12 @@ impl ForwardOp {
     pub(crate) fn of_damaged(mut self, may_have_begun: bool, granted_up_to: Tick) -> Self {
         self.may_stand_in = false;
         self.attempt = self.attempt.after_earlier_attempts(may_have_begun, granted_up_to);
+        self
+    }
+
+    /// Notes that this node has begun the write, and may have written it up to this tick.
+    pub(crate) fn after_own_attempt(mut self, up_to: Tick) -> Self {
+        self.attempt = self.attempt.after_earlier_attempts(true, up_to);
         self
     }
 

@@ -131,11 +131,29 @@ impl ProposeOp {
     /// Begins the next round if a write waits for one.
     fn next_round(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.fail_overdue(step);
+        if self.outbid > 0 {
+            self.yield_to_better_proposer(step);
+        }
         if self.batch.iter().any(Option::is_some) || !self.queue(step).is_empty() {
             return self.prepare(step);
         }
         step.coordinators.rounds.queues.remove(&self.place);
         Progress::Done
+    }
+
+    /// The first home gets all new writes, and a proposer that is always busy wins every contest. So the
+    /// writes that came here before it was first, or while it was away, would wait for ever.
+    fn yield_to_better_proposer(&mut self, step: &mut CoordinatorStep<'_>) {
+        let homes = step.better_proposers(&self.place, self.n);
+        if homes.is_empty() {
+            return;
+        }
+        let queue = core::mem::take(self.queue(step));
+        let waiting = self.batch.drain(..).flatten().chain(queue);
+        let (forwarded, kept): (VecDeque<_>, _) = waiting.partition(RoundWrite::may_be_forwarded);
+        *self.queue(step) = kept;
+        step.coordinators.rounds.waiting -= forwarded.len();
+        forwarded.into_iter().for_each(|write| write.forward(step, &homes));
     }
 
     fn prepare(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

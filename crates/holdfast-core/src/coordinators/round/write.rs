@@ -1,5 +1,6 @@
 //! A client's write while it waits for a round.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -7,14 +8,15 @@ use bytes::Bytes;
 use crate::codec::Encoder;
 use crate::condition::{Unmet, WriteCondition};
 use crate::content::Content;
-use crate::context::Context;
 use crate::coordinators::contents::content_of;
+use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::put::IncomingPut;
+use crate::coordinators::write_lease::lease_tick_max;
 use crate::coordinators::{CoordinatorStep, Origin, unchanged, unknown};
-use crate::ids::{RequestId, SYSTEM_BUCKET};
+use crate::ids::{NodeId, RequestId, SYSTEM_BUCKET};
 use crate::message::MultipartRow;
 use crate::record::Record;
-use crate::request::WriteFault;
+use crate::request::{ClientRequest, Put, Request, WriteFault};
 use crate::wire::field::Field;
 use crate::wire::record::bytes_digest;
 
@@ -40,9 +42,9 @@ pub(super) struct RoundWrite {
     pub(super) body: Bytes,
     /// The row of the upload that the write closes.
     pub(super) uploads: Vec<MultipartRow>,
-    condition: WriteCondition,
-    /// What the client had read, if it said so.
-    context: Option<Context>,
+    put: Put,
+    /// When the client sent it, in Unix milliseconds.
+    content_ms: u64,
     /// The version of the bucket's settings, if the write stores an object there (rule B4).
     pub(super) adds_data_under: Option<u64>,
     /// Homes that must have synced the commit, if that is more than a majority.
@@ -59,8 +61,7 @@ impl RoundWrite {
     pub(super) fn new(step: &CoordinatorStep<'_>, incoming: IncomingPut, intent: Intent) -> Self {
         let IncomingPut { put, request, .. } = incoming;
         let (content, body) = content_of(&put.value);
-        let condition = *put.condition.unwrap_or_default();
-        let fingerprint = fingerprint(&content, &condition);
+        let fingerprint = fingerprint(&content, put.condition.as_deref().unwrap_or(&WriteCondition::default()));
         Self {
             origin: incoming.origin,
             request,
@@ -76,8 +77,7 @@ impl RoundWrite {
             content,
             body,
             uploads: incoming.multipart,
-            condition,
-            context: put.context,
+            content_ms: incoming.content_ms,
             w: if put.settings.id == SYSTEM_BUCKET {
                 1
             } else {
@@ -92,6 +92,7 @@ impl RoundWrite {
             deadline_us: step.now.after_ms(incoming.deadline_ms.into()),
             intent,
             is_proposed: incoming.may_have_begun,
+            put,
         }
     }
 
@@ -102,11 +103,32 @@ impl RoundWrite {
 
     /// A round leaves no siblings. So a context is a condition, too: it must cover all that lives.
     pub(super) fn check(&self, record: &Record) -> Result<(), Unmet> {
-        self.condition.check(record)?;
-        match &self.context {
+        if let Some(condition) = &self.put.condition {
+            condition.check(record)?;
+        }
+        match &self.put.context {
             Some(context) if record.holds_beyond(context) => Err(Unmet::OtherObject),
             _ => Ok(()),
         }
+    }
+
+    /// The rows that close an upload do not travel with a forwarded write.
+    pub(super) const fn may_be_forwarded(&self) -> bool {
+        self.uploads.is_empty()
+    }
+
+    /// Leaves the write to one of these homes. If it was chosen here already, they find its receipt.
+    pub(super) fn forward(self, step: &mut CoordinatorStep<'_>, homes: &[NodeId]) {
+        let request = ClientRequest {
+            request: self.request,
+            deadline_ms: (self.deadline_us.saturating_sub(step.now.mono_us) / 1_000) as u32,
+            what: Request::Put(self.put),
+        };
+        let mut op = ForwardOp::new(step, self.origin, request, self.content_ms, homes.iter().copied());
+        if self.is_proposed {
+            op = op.after_own_attempt(lease_tick_max(step));
+        }
+        step.spawned.push(Box::new(op));
     }
 
     pub(super) fn fail(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) {

@@ -98,7 +98,7 @@ pub enum LayoutCommand {
     },
     /// Set how fast data move, and when the autopilot replaces a dead member
     Tune {
-        /// What each member sends, and receives, in a second at most, or `off`. At first 64MiB
+        /// What each host sends, and receives, in a second at most, or `off`. At first 64MiB
         #[arg(long, value_name = "SIZE", value_parser = throttle, required_unless_present = "autopilot")]
         throttle: Option<u64>,
         /// Replace a member that is dead for this long, or `off`. At first 1h
