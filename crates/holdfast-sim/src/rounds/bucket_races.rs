@@ -147,7 +147,7 @@ impl BucketRaces {
             (BucketTask::Remove(number), Answer::Put(_)) => drop(self.objects.remove(&number)),
             (BucketTask::Delete(mut deletion, was_closed_by_all), answer) => {
                 let by_all = if let Answer::Put(outcome) = &answer {
-                    Some(outcome.written.len() == usize::from(self.system.n))
+                    Some(outcome.written.len() == outcome.preference_list.len())
                 } else {
                     None
                 };
