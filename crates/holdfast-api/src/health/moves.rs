@@ -224,12 +224,14 @@ impl ClusterHealth<'_> {
             "is off".to_owned()
         } else if dead.state == MemberState::Stopped {
             "leaves a stopped node alone".to_owned()
-        } else if serving < 3
-            || layout.is_changing()
-            || layout.lacks_copies_of_removed()
-            || self.members_up().count() + 1 < self.view.members.len()
-        {
-            "cannot act now".to_owned()
+        } else if serving < 3 {
+            "cannot act now: it needs three serving members".to_owned()
+        } else if layout.is_changing() {
+            "cannot act now: another change is under way".to_owned()
+        } else if layout.lacks_copies_of_removed() {
+            "cannot act now: the data of a member that was removed before are still being copied".to_owned()
+        } else if self.members_up().count() + 1 < self.view.members.len() {
+            "cannot act now: another member is not up".to_owned()
         } else if serving <= usize::from(self.most_copies()) && layout.with_role(MemberRole::Spare).is_empty() {
             format!("does that after {} if a spare has joined", duration_text(wait_ms))
         } else if down_ms < wait_ms {
