@@ -290,7 +290,9 @@ impl CoordinatorStep<'_> {
             deadline_ms,
             what: Request::Put(Put { ..put }),
         };
-        let op = ForwardOp::new(self, origin, request, content_ms, homes).of_damaged(may_have_begun, granted_up_to);
+        let op = ForwardOp::new(self, origin, request, content_ms, homes)
+            .of_damaged()
+            .after_earlier_attempts(may_have_begun, granted_up_to);
         self.spawned.push(Box::new(op));
     }
 }

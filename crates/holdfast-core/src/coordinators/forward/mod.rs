@@ -58,17 +58,15 @@ impl ForwardOp {
         }
     }
 
-    /// Notes that this node's own copy is damaged. So this node cannot coordinate the write, but
-    /// may have begun it before it found the damage.
-    pub(crate) fn of_damaged(mut self, may_have_begun: bool, granted_up_to: Tick) -> Self {
+    /// Notes that this node's own copy is damaged. So this node cannot coordinate the write.
+    pub(crate) const fn of_damaged(mut self) -> Self {
         self.may_stand_in = false;
-        self.attempt = self.attempt.after_earlier_attempts(may_have_begun, granted_up_to);
         self
     }
 
-    /// Notes that this node has begun the write, and may have written it up to this tick.
-    pub(crate) fn after_own_attempt(mut self, up_to: Tick) -> Self {
-        self.attempt = self.attempt.after_earlier_attempts(true, up_to);
+    /// Notes that the write may have begun already, here too, and may have been written up to this tick.
+    pub(crate) fn after_earlier_attempts(mut self, may_have_begun: bool, up_to: Tick) -> Self {
+        self.attempt = self.attempt.after_earlier_attempts(may_have_begun, up_to);
         self
     }
 

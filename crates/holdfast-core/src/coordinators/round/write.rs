@@ -126,7 +126,7 @@ impl RoundWrite {
         };
         let mut op = ForwardOp::new(step, self.origin, request, self.content_ms, homes.iter().copied());
         if self.is_proposed {
-            op = op.after_own_attempt(lease_tick_max(step));
+            op = op.after_earlier_attempts(true, lease_tick_max(step));
         }
         step.spawned.push(Box::new(op));
     }
