@@ -1,7 +1,7 @@
 //! The storage engine on a real disk: rows in fjall, chunks in segment files, and the threads that
 //! make both durable.
 //!
-//! One thread syncs the journal, one appends chunks, a few read chunks, and fjall has one that
+//! One thread syncs the journal, one appends chunks, a pool reads chunks, and fjall has one that
 //! flushes and compacts. All of them sleep if there is nothing to do. `Storage` methods run on the
 //! caller's thread, which holds the lock of the node; none of them waits for a sync or calls back.
 //!
@@ -127,7 +127,7 @@ impl Engine {
             handles: Vec::new(),
         };
         threads
-            .start(journal, tail, options.read_threads.max(1))
+            .start(journal, tail)
             .map_err(|error| OpenError::from_io(directory, error))?;
         Ok(Self {
             threads: Arc::new(threads),
@@ -148,7 +148,7 @@ impl Engine {
         range: ChunkSlice,
         on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
     ) {
-        self.shared.reader.push(range, Box::new(on_read));
+        self.shared.reader.push(range, on_read);
     }
 
     #[must_use]
@@ -196,7 +196,7 @@ impl Engine {
     pub fn enter_idle(&self) {
         self.shared.rows.empty_cache();
         self.shared.appender.enter_idle();
-        self.shared.reader.enter_idle();
+        self.shared.reader.pool.enter_idle();
     }
 
     /// How full the disk is. `None`: the system does not say.
@@ -341,16 +341,11 @@ struct Threads {
 }
 
 impl Threads {
-    fn start(&mut self, journal: Journal, tail: crate::chunks::Tail, read_threads: usize) -> std::io::Result<()> {
+    fn start(&mut self, journal: Journal, tail: crate::chunks::Tail) -> std::io::Result<()> {
         let (syncer, rows) = (Arc::clone(&self.shared.syncer), Arc::clone(&self.shared.rows));
         self.spawn("store-sync", move || syncer.run(journal, &rows))?;
         let appender = Arc::clone(&self.shared.appender);
-        self.spawn("store-append", move || appender.run(tail))?;
-        for _ in 0..read_threads {
-            let reader = Arc::clone(&self.shared.reader);
-            self.spawn("store-read", move || reader.run())?;
-        }
-        Ok(())
+        self.spawn("store-append", move || appender.run(tail))
     }
 
     fn spawn(&mut self, name: &str, body: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
@@ -362,7 +357,7 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         self.shared.appender.stop();
-        self.shared.reader.stop();
+        self.shared.reader.pool.stop();
         self.shared.syncer.stop();
         let own = thread::current().id();
         for handle in self.handles.drain(..) {

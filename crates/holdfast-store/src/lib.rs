@@ -15,6 +15,7 @@ mod completions;
 mod disk;
 mod open_error;
 mod options;
+mod read_pool;
 
 // Layer: the data directory.
 mod ballast;

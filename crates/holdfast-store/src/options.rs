@@ -23,10 +23,10 @@ pub struct Options {
     /// Bytes of chunk writes that may wait for the disk. Further ones fail with `Overloaded`. The
     /// bodies are in memory already, so this only matters when writes pile up.
     pub chunk_queue_bytes_max: usize,
-    /// Chunk reads that may wait for the disk. Further ones fail with `Overloaded`.
+    /// Reads that may wait for a thread of a read pool. Further ones fail with `Overloaded`.
     pub read_queue_count_max: usize,
-    /// Threads that read chunks. Two keep a disk busy; more help only a disk that serves many
-    /// requests at once.
+    /// The most threads of a read pool, and so the most reads that it has under way. Threads start
+    /// on demand, so only a slow disk needs them all.
     pub read_threads: usize,
     /// Time without writes after which memtables are flushed and their memory is released.
     pub idle_flush_after: Duration,
@@ -55,7 +55,7 @@ impl Default for Options {
             memtable_bytes_max: 16 << 20,
             chunk_queue_bytes_max: 256 << 20,
             read_queue_count_max: 4096,
-            read_threads: 2,
+            read_threads: 128,
             idle_flush_after: Duration::from_secs(5),
             on_idle: || {},
             unsafe_no_sync: false,

@@ -1,28 +1,26 @@
-//! The threads that read chunks. They look up the chunk, read the blocks of the range, check them
-//! and report the result.
+//! Reads chunks: a thread of a [`ReadPool`] looks up the chunk, reads the blocks of the range, checks
+//! them and reports the result.
 //!
-//! A lookup may also wait for the disk, so it runs here and not on the caller's thread, which holds
+//! A lookup may also wait for the disk, so it runs there and not on the caller's thread, which holds
 //! the lock of the node.
 //!
 //! A caller that holds no lock may read what the page cache has on its own thread
 //! ([`ChunkReader::read_cached`]). The bytes are then still in its processor's cache when it sends
 //! them.
 
-use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::ReadError;
-use parking_lot::{Condvar, Mutex};
 use rustix::io::{ReadWriteFlags, preadv2};
-use tracing::{error, warn};
+use tracing::error;
 
 use super::{BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, index};
+use crate::read_pool::ReadPool;
 use crate::rows::{KeyspaceId, RowStore};
 
 /// A range of a chunk. What lies beyond the end of the chunk is cut off.
@@ -45,37 +43,9 @@ pub enum CachedRead {
     Unavailable,
 }
 
-/// Takes the result of a read, on a thread of the store.
-type OnRead = Box<dyn FnOnce(Result<Option<Bytes>, ReadError>) + Send>;
-
-#[derive(Default)]
-struct Queue {
-    jobs: VecDeque<(ChunkSlice, OnRead)>,
-    /// Refused at once. A thread reports them, because the engine must not call back from within a
-    /// `Storage` method.
-    refused: VecDeque<OnRead>,
-    sleeping: usize,
-    stopping: bool,
-    /// Whether anything was read since the engine was last idle.
-    worked: bool,
-    /// How often the engine became idle after reads.
-    idle_count: u64,
-}
-
-enum Task {
-    Read(ChunkSlice, OnRead),
-    Refuse(OnRead),
-    Idle,
-}
-
 /// Shared between the readers of chunks and the threads that read them.
 pub(crate) struct ChunkReader {
-    queue: Mutex<Queue>,
-    wake: Condvar,
-    queue_count_max: usize,
-    /// Reads refused since the start.
-    refused: AtomicU64,
-    on_idle: fn(),
+    pub(crate) pool: ReadPool,
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
 }
@@ -83,98 +53,21 @@ pub(crate) struct ChunkReader {
 impl ChunkReader {
     pub(crate) fn new(options: &crate::Options, files: Arc<SegmentFiles>, rows: Arc<RowStore>) -> Self {
         Self {
-            queue: Mutex::default(),
-            wake: Condvar::new(),
-            queue_count_max: options.read_queue_count_max,
-            refused: AtomicU64::new(0),
-            on_idle: options.on_idle,
+            pool: ReadPool::new("store-read", options),
             files,
             rows,
         }
     }
 
-    /// Adds a read to the queue, without waiting for the disk.
-    pub(crate) fn push(&self, range: ChunkSlice, on_read: OnRead) {
-        let mut queue = self.queue.lock();
-        queue.worked = true;
-        if queue.jobs.len() >= self.queue_count_max {
-            queue.refused.push_back(on_read);
-        } else {
-            queue.jobs.push_back((range, on_read));
-        }
-        if queue.sleeping > 0 {
-            self.wake.notify_one();
-        }
-    }
-
-    /// The engine has become idle: each thread returns the memory that its allocator keeps. No
-    /// other thread can do that, and after 1,000,000 small objects and some large ones it was up to
-    /// 4 MB.
-    pub(crate) fn enter_idle(&self) {
-        let mut queue = self.queue.lock();
-        if std::mem::take(&mut queue.worked) {
-            queue.idle_count += 1;
-            self.wake.notify_all();
-        }
-    }
-
-    /// Lets the threads end. Reads that have not begun are dropped, as in a crash.
-    pub(crate) fn stop(&self) {
-        let mut queue = self.queue.lock();
-        queue.stopping = true;
-        queue.jobs.clear();
-        self.wake.notify_all();
-    }
-
-    pub(crate) fn run(&self) {
-        let mut idle_count = 0;
-        while let Some(task) = self.take(&mut idle_count) {
-            match task {
-                Task::Read(range, on_read) => on_read(self.read(range)),
-                Task::Idle => (self.on_idle)(),
-                Task::Refuse(on_read) => {
-                    self.log_refusal();
-                    on_read(Err(ReadError::Overloaded));
-                }
-            }
-        }
-    }
-
-    /// Logs the first refusal, and then each time that the number has doubled, so that clients
-    /// cannot fill the log.
-    fn log_refusal(&self) {
-        let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
-        if refused.is_power_of_two() {
-            warn!(
-                refused,
-                queue_count_max = self.queue_count_max,
-                "chunk reads are refused, because too many wait for the disk"
-            );
-        }
-    }
-
-    /// Waits for work. `idle_count` is the number of idle times that this thread has handled.
-    /// `None`: the engine stops.
-    fn take(&self, idle_count: &mut u64) -> Option<Task> {
-        let mut queue = self.queue.lock();
-        loop {
-            if queue.stopping {
-                return None;
-            }
-            if let Some(on_read) = queue.refused.pop_front() {
-                return Some(Task::Refuse(on_read));
-            }
-            if let Some((range, on_read)) = queue.jobs.pop_front() {
-                return Some(Task::Read(range, on_read));
-            }
-            if *idle_count < queue.idle_count {
-                *idle_count = queue.idle_count;
-                return Some(Task::Idle);
-            }
-            queue.sleeping += 1;
-            self.wake.wait(&mut queue);
-            queue.sleeping -= 1;
-        }
+    /// Begins a read, without waiting for the disk. `on_read` runs on a thread of the pool.
+    pub(crate) fn push(
+        self: &Arc<Self>,
+        range: ChunkSlice,
+        on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
+    ) {
+        let reader = Arc::clone(self);
+        self.pool
+            .submit(move |admitted| on_read(admitted.and_then(|()| reader.read(range))));
     }
 
     /// Reads a range if the page cache has all of it.

@@ -39,7 +39,6 @@ fn threads_that_worked_give_back_once() {
     let mut store = OnDisk::with_options(
         "rest",
         Options {
-            read_threads: 3,
             on_idle: give_back,
             ..Options::default()
         },
@@ -55,10 +54,10 @@ fn threads_that_worked_give_back_once() {
     for _ in 0..3 {
         rest(&store);
     }
-    assert_eq!(count_of("store-read", 3), 3);
+    assert_eq!(count_of("store-read", 1), 1);
     let (header, body) = chunk(2, 40_000);
     assert_eq!(store.write_chunk(&header, &body), Ok(()));
     rest(&store);
     assert_eq!(count_of("store-append", 2), 2);
-    assert_eq!(count_of("store-read", 3), 3, "nothing was read");
+    assert_eq!(count_of("store-read", 1), 1, "nothing was read");
 }
