@@ -23,11 +23,11 @@ FIGURES = {"put-4k": SMALL, "get-4k": SMALL, "put-64m": LARGE, "get-64m": LARGE}
 
 
 @contextmanager
-def holdfast(program: str, data: Path, ports: list[int]) -> Iterator[list[str]]:
+def holdfast(program: str, data: Path, ports: list[int], *flags: str) -> Iterator[list[str]]:
     """Runs a cluster, and yields the generator's arguments for it."""
     where = ["--data", str(data / "cluster")]
     shape = ["--nodes", str(len(ports)), "--port-base", str(ports[0]), "--env-file", str(data / "env")]
-    subprocess.run([program, "dev", "--detach", *where, *shape], check=True, capture_output=True)
+    subprocess.run([program, "dev", "--detach", *where, *shape, *flags], check=True, capture_output=True)
     try:
         env = dict(line.removeprefix("export ").split("=", 1) for line in (data / "env").read_text().splitlines())
         keys = ["--access-key", env["AWS_ACCESS_KEY_ID"], "--secret-key", env["AWS_SECRET_ACCESS_KEY"]]

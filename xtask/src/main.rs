@@ -62,8 +62,10 @@ usage: cargo xtask COMMAND
   deb [--binary FILE]                       the Debian packages, in target/deb; needs dpkg-dev
   containers [--binary FILE] [--profile NAME] [--ports NNN]
                                             deploy/: the manifests, and five containers; the latter needs docker with compose
-  bench [--endpoint URL]... [--json FILE] [--quick] [--binary FILE]
+  bench [--endpoint URL]... [--json FILE] [--quick] [--binary FILE] [--bench FILE]
                                             the load generator and the tables of bench/README.md
+  bench --scale | --only NAME... [--minio FILE] [--baseline FILE]
+                                            only the benchmarks with slow disks, many nodes and many buckets
 ";
 
 fn main() -> ExitCode {

@@ -6,7 +6,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-pub const SMALL_BYTES: usize = 4 * 1024;
 pub const MEDIUM_BYTES: usize = 1024 * 1024;
 /// The part size of the aws command line.
 pub const PART_BYTES: usize = 8 * 1024 * 1024;
@@ -17,6 +16,8 @@ const SMALL_BODIES: u64 = 64;
 const MEDIUM_BODIES: u64 = 8;
 /// Puts that race for each key.
 pub const RACERS: u64 = 16;
+/// A prime, so that its multiples visit every loaded key once, unless their number is a multiple of it.
+const STRIDE: u64 = 2_147_483_647;
 const SAME_KEY: &str = "same";
 const IF_ABSENT: (&str, &str) = ("if-none-match", "*");
 
@@ -42,6 +43,23 @@ pub enum Work {
     /// `If-None-Match`, with [`RACERS`] puts for each key. A refusal counts as an operation.
     PutRace,
     GetSame,
+    /// Gets each loaded object at most once, so that no get finds what an earlier one has cached.
+    GetOnce,
+    CreateBuckets,
+    PutTags,
+    PutCors,
+    /// Puts a new key, overwrites it and deletes it, which leaves two bodies as garbage.
+    Churn,
+}
+
+/// The objects that the step `load` stores.
+#[derive(Debug, Clone, Copy)]
+pub struct SmallObjects {
+    pub count: u64,
+    pub bytes: usize,
+    pub buckets: u64,
+    /// [`Work::Load`] and [`Work::GetOnce`] begin after this many keys.
+    pub skipped: u64,
 }
 
 /// A step ends at the first limit that it reaches.
@@ -56,7 +74,7 @@ pub struct TestObjects {
     small: Vec<RequestBody>,
     medium: Vec<RequestBody>,
     part: RequestBody,
-    loaded: u64,
+    loaded: SmallObjects,
     next_new_small: Cell<u64>,
     medium_stored: Cell<u64>,
     parts_stored: Cell<u64>,
@@ -66,17 +84,17 @@ pub struct TestObjects {
 }
 
 impl TestObjects {
-    pub fn new(loaded: u64) -> Self {
+    pub fn new(loaded: SmallObjects) -> Self {
         Self {
             small: (0..SMALL_BODIES)
-                .map(|seed| RequestBody::random(SMALL_BYTES, seed + 1))
+                .map(|seed| RequestBody::random(loaded.bytes, seed + 1))
                 .collect(),
             medium: (0..MEDIUM_BODIES)
                 .map(|seed| RequestBody::random(MEDIUM_BYTES, seed + 101))
                 .collect(),
             part: RequestBody::random(PART_BYTES, 201),
             loaded,
-            next_new_small: Cell::new(loaded),
+            next_new_small: Cell::new(loaded.count),
             medium_stored: Cell::new(0),
             parts_stored: Cell::new(0),
             same_etag: RefCell::default(),
@@ -98,9 +116,15 @@ impl TestObjects {
         match work {
             Work::GetMedium => self.medium_stored.get() > 0,
             Work::GetParts => self.parts_stored.get() > 0,
-            Work::GetSmall | Work::ListPage => self.loaded > 0,
+            Work::GetSmall | Work::GetOnce | Work::ListPage => self.loaded.count > 0,
             _ => true,
         }
+    }
+
+    /// Points the client at the bucket of a small object, and returns the object's key.
+    fn locate(&self, client: &mut BenchClient, index: u64) -> String {
+        client.bucket_number = index % self.loaded.buckets;
+        small_key(index)
     }
 }
 
@@ -205,7 +229,8 @@ async fn perform(
     objects: &TestObjects,
 ) -> Result<u64, RequestFailure> {
     let new_key = |number: u64| format!("new/{}/{work:?}/{:016x}", objects.began_ms, mix(number));
-    let (body, sent) = (&objects.small[0], |_| SMALL_BYTES as u64);
+    let (loaded, small_bytes) = (objects.loaded, objects.loaded.bytes as u64);
+    let (body, sent) = (&objects.small[0], |_| small_bytes);
     match work {
         Work::PutNew => client.put(&new_key(index), body).await,
         Work::PutIfAbsent => client
@@ -224,23 +249,44 @@ async fn perform(
             .put_if(&new_key(index / RACERS), body, Some(IF_ABSENT), &[200, 412])
             .await
             .map(sent),
-        Work::GetSame => client.get(SAME_KEY, SMALL_BYTES as u64).await,
-        Work::Load => client.put(&small_key(index), chooser.pick(&objects.small)).await,
+        Work::GetSame => client.get(SAME_KEY, small_bytes).await,
+        Work::CreateBuckets => {
+            client.bucket_number = index;
+            client.create_bucket().await.map(|()| 0)
+        }
+        Work::PutTags => client.configure_bucket("tagging", tags_xml(&new_key(index))).await,
+        Work::PutCors => client.configure_bucket("cors", cors_xml(&new_key(index))).await,
+        Work::Churn => {
+            let key = new_key(index);
+            let sent = client.put(&key, body).await? + client.put(&key, &objects.small[1]).await?;
+            client.delete(&key).await.map(|()| sent)
+        }
+        Work::Load => {
+            let key = objects.locate(client, loaded.skipped + index);
+            client.put(&key, chooser.pick(&objects.small)).await
+        }
         Work::PutSmall => {
-            let replaces = objects.loaded > 0 && chooser.below(2) == 0;
-            let key = if replaces {
-                chooser.below(objects.loaded)
+            let replaces = loaded.count > 0 && chooser.below(2) == 0;
+            let number = if replaces {
+                chooser.below(loaded.count)
             } else {
                 take_next(&objects.next_new_small)
             };
-            client.put(&small_key(key), chooser.pick(&objects.small)).await
+            let key = objects.locate(client, number);
+            client.put(&key, chooser.pick(&objects.small)).await
         }
         Work::GetSmall => {
-            client
-                .get(&small_key(chooser.below(objects.loaded)), SMALL_BYTES as u64)
-                .await
+            let key = objects.locate(client, chooser.below(loaded.count));
+            client.get(&key, small_bytes).await
         }
-        Work::ListPage => client.list(&small_key(chooser.below(objects.loaded))).await,
+        Work::GetOnce => {
+            let key = objects.locate(client, shuffled(loaded.skipped + index, loaded.count));
+            client.get(&key, small_bytes).await
+        }
+        Work::ListPage => {
+            let key = objects.locate(client, chooser.below(loaded.count));
+            client.list(&key).await
+        }
         Work::PutMedium => {
             let sent = client
                 .put(&format!("medium/{index:08}"), chooser.pick(&objects.medium))
@@ -266,6 +312,23 @@ async fn perform(
             client.get(&key, PART_BYTES as u64 * u64::from(PARTS)).await
         }
     }
+}
+
+/// Each document differs from the last, so that no server can skip the change.
+fn tags_xml(value: &str) -> String {
+    format!("<Tagging><TagSet><Tag><Key>run</Key><Value>{value}</Value></Tag></TagSet></Tagging>")
+}
+
+fn cors_xml(id: &str) -> String {
+    format!(
+        "<CORSConfiguration><CORSRule><ID>{id}</ID><AllowedMethod>GET</AllowedMethod>\
+         <AllowedOrigin>https://example.org</AllowedOrigin></CORSRule></CORSConfiguration>"
+    )
+}
+
+/// A permutation of `0..count`. Gets in the order of loading would profit from read-ahead.
+fn shuffled(index: u64, count: u64) -> u64 {
+    (u128::from(index) * u128::from(STRIDE) % u128::from(count)) as u64
 }
 
 fn take_next(counter: &Cell<u64>) -> u64 {
@@ -321,6 +384,14 @@ mod tests {
         assert_eq!(keys.iter().collect::<BTreeSet<_>>().len(), keys.len());
         let rising = keys.windows(2).filter(|pair| pair[0] < pair[1]).count();
         assert!((4_500..5_500).contains(&rising), "{rising} of 9,999 neighbours rise");
+    }
+
+    #[test]
+    fn shuffling_visits_each_key_once() {
+        for count in [1, 2, 6_000, 8_192] {
+            let visited: BTreeSet<u64> = (0..count).map(|index| shuffled(index, count)).collect();
+            assert!(visited.into_iter().eq(0..count));
+        }
     }
 
     #[test]

@@ -23,9 +23,21 @@ pub struct BenchOptions {
     pub pids: Vec<u32>,
     #[arg(long, default_value = "holdfast-bench")]
     pub bucket: String,
-    /// Objects of 4 KiB to load before the measurements
+    /// Spread the small objects over this many buckets, which the step `create-buckets` creates
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    pub buckets: u64,
+    /// Small objects to load before the measurements
     #[arg(long, default_value_t = 1_000_000)]
     pub keys: u64,
+    /// Keys that `load` and `get-once` skip, because an earlier run has done them
+    #[arg(long, default_value_t = 0)]
+    pub skip_keys: u64,
+    /// Bytes of a small object, also in the steps that are named after 4 KiB
+    #[arg(long, default_value_t = 4_096)]
+    pub small_bytes: usize,
+    /// End each step after this many operations
+    #[arg(long)]
+    pub operations: Option<u64>,
     /// Seconds for each step
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,

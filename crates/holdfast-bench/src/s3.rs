@@ -40,6 +40,8 @@ pub struct BenchClient {
     /// `host:port`, also used as the `Host` header.
     address: String,
     bucket: String,
+    /// Requests go to the bucket with this suffix. 0: to `bucket` itself.
+    pub bucket_number: u64,
     signer: Signer,
     connection: Option<Connection>,
     head: String,
@@ -64,6 +66,7 @@ impl BenchClient {
         Ok(Self {
             address,
             bucket: bucket.to_owned(),
+            bucket_number: 0,
             signer,
             connection: None,
             head: String::new(),
@@ -84,6 +87,24 @@ impl BenchClient {
         match response.status {
             200 | 409 => Ok(()), // 409: it is there, from an earlier run
             _ => Err(refused("PUT bucket", &response)),
+        }
+    }
+
+    /// Replaces a configuration of the bucket, such as `tagging`. Returns the bytes sent.
+    pub async fn configure_bucket(&mut self, subresource: &str, xml: String) -> Result<u64, RequestFailure> {
+        let (query, body) = (format!("{subresource}="), RequestBody::new(xml.into_bytes()));
+        let response = self.request("PUT", "", &query, Some(&body), 512).await?;
+        match response.status {
+            200 | 204 => Ok(body.bytes.len() as u64),
+            _ => Err(refused(&format!("PUT {subresource}"), &response)),
+        }
+    }
+
+    pub async fn delete(&mut self, key: &str) -> Result<(), RequestFailure> {
+        let response = self.request("DELETE", key, "", None, 512).await?;
+        match response.status {
+            204 => Ok(()),
+            _ => Err(refused("DELETE", &response)),
         }
     }
 
@@ -193,11 +214,13 @@ impl BenchClient {
         keep_bytes_max: usize,
     ) -> Result<HttpResponse, RequestFailure> {
         const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-        let path = if key.is_empty() {
-            format!("/{}", self.bucket)
-        } else {
-            format!("/{}/{}", self.bucket, encoded(key, true))
-        };
+        let mut path = format!("/{}", self.bucket);
+        if self.bucket_number > 0 {
+            let _ = write!(path, "-{}", self.bucket_number);
+        }
+        if !key.is_empty() {
+            let _ = write!(path, "/{}", encoded(key, true));
+        }
         let payload_sha256 = body.map_or(EMPTY_SHA256, |body| body.sha256.as_str());
         let unsigned = UnsignedRequest {
             method,

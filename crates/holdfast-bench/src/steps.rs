@@ -1,6 +1,6 @@
 //! One run: load the keys, measure small objects, then large ones, then the idle servers.
 
-use crate::load::{self, StepLimit, TestObjects, Work};
+use crate::load::{self, SmallObjects, StepLimit, TestObjects, Work};
 use crate::options::BenchOptions;
 use crate::procfs;
 use crate::report::{BenchReport, IdleReport, ServerUsage, StepReport};
@@ -74,7 +74,7 @@ const STEPS: &[Step] = &[
     },
 ];
 
-/// Steps of `bench/conditional.py`. They run only if `--step` names them.
+/// Steps of the scripts in `bench`. They run only if `--step` names them.
 const EXTRA_STEPS: &[Step] = &[
     extra("put-new", Work::PutNew),
     extra("put-if-absent", Work::PutIfAbsent),
@@ -82,6 +82,11 @@ const EXTRA_STEPS: &[Step] = &[
     extra("put-if-match", Work::PutIfMatch),
     extra("put-race", Work::PutRace),
     extra("get-same", Work::GetSame),
+    extra("get-once", Work::GetOnce),
+    extra("create-buckets", Work::CreateBuckets),
+    extra("put-tags", Work::PutTags),
+    extra("put-cors", Work::PutCors),
+    extra("churn", Work::Churn),
 ];
 
 const fn extra(name: &'static str, work: Work) -> Step {
@@ -140,7 +145,12 @@ pub async fn run(options: BenchOptions) -> Result<(), RunFailure> {
     }
     let mut first = clients(&options, 1)?;
     first[0].create_bucket().await.map_err(RunFailure::Setup)?;
-    let objects = Rc::new(TestObjects::new(options.keys));
+    let objects = Rc::new(TestObjects::new(SmallObjects {
+        count: options.keys,
+        bytes: options.small_bytes,
+        buckets: options.buckets,
+        skipped: options.skip_keys,
+    }));
     let mut report = BenchReport {
         keys_loaded: options.keys,
         endpoints: options.endpoints.len(),
@@ -198,22 +208,7 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
     for client in &mut clients {
         client.connect().await.map_err(RunFailure::Setup)?;
     }
-    let large_bytes_max = options.large_mib_max << 20;
-    let limit = match (step.work, step.counted_bytes) {
-        // Loading ends when every key is loaded.
-        (Work::Load, _) => StepLimit {
-            time: Duration::MAX,
-            operations_max: options.keys,
-        },
-        (_, 0) => StepLimit {
-            time: Duration::from_secs(options.seconds),
-            operations_max: u64::MAX,
-        },
-        (_, bytes) => StepLimit {
-            time: Duration::from_secs(options.seconds),
-            operations_max: (large_bytes_max / bytes).max(1),
-        },
-    };
+    let limit = limit_of(options, step);
     procfs::reset_peaks(&options.pids);
     let (before, own_before) = (procfs::usage(&options.pids), procfs::own_cpu_s());
     let measured = load::drive(&mut clients, step.work, limit, objects).await;
@@ -224,6 +219,23 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
     };
     let spent = (!options.pids.is_empty()).then_some(&spent);
     Ok(StepReport::new(step.name, count, &measured, spent, generator_cpu_s))
+}
+
+fn limit_of(options: &BenchOptions, step: &Step) -> StepLimit {
+    let time = Duration::from_secs(options.seconds);
+    let keys = options.keys.saturating_sub(options.skip_keys);
+    let (time, operations_max) = match (step.work, step.counted_bytes) {
+        // Later steps rely on all keys and buckets.
+        (Work::Load, _) => (Duration::MAX, keys),
+        (Work::CreateBuckets, _) => (Duration::MAX, options.buckets),
+        (Work::GetOnce, _) => (time, keys),
+        (_, 0) => (time, u64::MAX),
+        (_, bytes) => (time, ((options.large_mib_max << 20) / bytes).max(1)),
+    };
+    StepLimit {
+        time,
+        operations_max: operations_max.min(options.operations.unwrap_or(u64::MAX)),
+    }
 }
 
 async fn measure_idle(options: &BenchOptions) -> IdleReport {

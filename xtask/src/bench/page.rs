@@ -4,8 +4,9 @@ use crate::process::{command, output};
 use serde_json::Value;
 use std::fmt::Write;
 
-/// Everything below this line of the page belongs to people.
-const NOTES_MARK: &str = "## Notes";
+/// The page is kept from the first of these headings on. `bench/scale` writes the one section, and
+/// people write the other.
+const KEPT_HEADINGS: [&str; 2] = ["## At scale", "## Notes"];
 
 /// What a step may cost at most, and what it measures, in the table's order. CPU is summed over the three nodes.
 const BARS: &[(&str, &str, Bar)] = &[
@@ -75,6 +76,13 @@ impl Machine {
             commit: said("git", &["rev-parse", "--short", "HEAD"]),
         }
     }
+
+    pub fn hardware(&self) -> String {
+        format!(
+            "{}, {} cores, {:.0} GiB of memory, {}",
+            self.cpu, self.cores, self.memory_gib, self.kernel
+        )
+    }
 }
 
 /// Of the last minute.
@@ -90,17 +98,10 @@ pub fn render(results: &Value, machine: &Machine, existing: &str) -> String {
          CPU per operation (user and system time of all three nodes) is the figure that holds on other machines; rates\n\
          and latencies are what these cores gave while they also ran the generator.\n\n",
     );
-    let Machine {
-        load_before,
-        cpu,
-        cores,
-        memory_gib,
-        kernel,
-        commit,
-    } = machine;
+    let (hardware, commit, load_before) = (machine.hardware(), &machine.commit, &machine.load_before);
     let _ = write!(
         page,
-        "Machine: {cpu}, {cores} cores, {memory_gib:.0} GiB of memory, {kernel}; commit {commit}.\n\
+        "Machine: {hardware}; commit {commit}.\n\
          Load average before the run: {load_before}.\n\n"
     );
     let keys = results["keys_loaded"].as_f64().unwrap_or(0.0);
@@ -123,19 +124,16 @@ pub fn render(results: &Value, machine: &Machine, existing: &str) -> String {
     page.push_str(
         "## To reproduce\n\n\
          ```sh\n\
-         cargo xtask bench                                  # the table above; rewrites this page\n\
-         cargo xtask bench --quick                          # a minute, to see that it works\n\
+         cargo xtask bench                                  # both tables; rewrites this page\n\
+         cargo xtask bench --quick                          # some minutes, to see that it works\n\
          cargo xtask bench --step put-4k --keys 0           # one step, on an empty cluster\n\
          cargo xtask bench --endpoint http://HOST:PORT --pids PID,PID --json other.json   # any S3 server\n\
          ```\n\n\
          The last form takes its keys from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. The generator signs each\n\
          request and the SHA-256 of its payload, as the aws command line does over plain HTTP, and reads every body to its end.\n\n",
     );
-    page.push_str(
-        existing
-            .find(NOTES_MARK)
-            .map_or("## Notes\n\nNone yet.\n", |at| &existing[at..]),
-    );
+    let kept_from = KEPT_HEADINGS.iter().find_map(|heading| existing.find(heading));
+    page.push_str(kept_from.map_or("## Notes\n\nNone yet.\n", |at| &existing[at..]));
     page
 }
 
@@ -243,6 +241,17 @@ mod tests {
         );
         assert!(page.contains("| 1.10 s/GiB | ≤ 1.2 s/GiB: met | 90 | 1 |"), "{page}");
         assert!(page.contains("38.5 MiB resident"), "{page}");
+    }
+
+    #[test]
+    fn the_figures_at_scale_survive_the_next_run() {
+        let kept = "## At scale\n\nA table.\n\n## Notes\n\nA note.\n";
+        let page = render(
+            &serde_json::from_str(RESULTS).unwrap(),
+            &machine(),
+            &format!("Old.\n\n{kept}"),
+        );
+        assert!(page.ends_with(kept) && !page.contains("Old."), "{page}");
     }
 
     #[test]

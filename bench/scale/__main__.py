@@ -1,0 +1,95 @@
+"""Runs the benchmarks at scale, and prints each figure beside its bar. A missed bar is reported; only a failed benchmark is an error."""
+
+import argparse
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+from scale import cpu, registry
+from scale.core_lock import core_lock
+from scale.figures import TABLE_HEAD, Figure, Skipped, publish
+from scale.garbage import garbage
+from scale.many_objects import many_objects
+from scale.servers import Options
+from scale.slow_reads import slow_reads
+
+BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
+    "slow-reads": slow_reads,
+    "core-lock": core_lock,
+    "large-gets": cpu.large_gets,
+    "large-puts": cpu.large_puts,
+    "small-objects": cpu.small_objects,
+    "many-buckets": registry.many_buckets,
+    "bucket-changes": registry.bucket_changes,
+    "garbage": garbage,
+    "many-objects": many_objects,
+}
+# Loading its objects takes longer than all the other benchmarks.
+ONLY_BY_NAME = "many-objects"
+
+
+def sizes(text: str) -> tuple[int, ...]:
+    counts = tuple(map(int, text.split(",")))
+    if len(counts) < 2 or counts[0] < 1 or list(counts) != sorted(set(counts)):
+        raise argparse.ArgumentTypeError("give two or more rising numbers, such as 10000,100000")
+    return counts
+
+
+def program(name: str) -> str:
+    if not (path := shutil.which(name)):
+        raise argparse.ArgumentTypeError(f"{name} is not a program")
+    return path
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="cargo xtask bench --scale", description=__doc__)
+    parser.add_argument("--only", action="append", choices=BENCHMARKS, help="only this benchmark; may be repeated")
+    parser.add_argument("--binary", type=program, default="target/release/holdfast")
+    parser.add_argument("--bench", type=program, default="target/release/holdfast-bench", help="the load generator")
+    parser.add_argument("--minio", type=program, default=shutil.which("minio"), help="MinIO's server, if it is not on the PATH")
+    parser.add_argument("--baseline", type=program, help="the build with which small-objects compares")
+    parser.add_argument("--objects", type=sizes, default="1000000,10000000", help="the sizes that many-objects compares")
+    parser.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
+    parser.add_argument("--publish", metavar="MACHINE", help="write the figures into bench/README.md, as those of this machine")
+    return parser.parse_args()
+
+
+def main() -> None:
+    given = parse()
+    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick)
+    # The exception stops the servers and removes their data.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    rows: dict[str, list[str]] = {name: [] for name in BENCHMARKS}
+    failed = []
+    for name in dict.fromkeys(given.only or [name for name in BENCHMARKS if name != ONLY_BY_NAME]):
+        began = time.monotonic()
+        try:
+            for figure in BENCHMARKS[name](options):
+                rows[name].append(figure.row(name))
+                print(rows[name][-1], flush=True)
+        except Skipped as reason:
+            print(f"{name}: {'the rest is ' * bool(rows[name])}skipped: {reason}")
+        except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
+            print(f"{name} FAILED: {explain(error)}")
+            failed.append(name)
+        print(f"{name} took {time.monotonic() - began:.0f} s", flush=True)
+    print("", *TABLE_HEAD, *(row for table in rows.values() for row in table), sep="\n")
+    if given.publish and any(rows.values()):
+        publish(rows, given.publish)
+        print("wrote bench/README.md")
+    if failed:
+        sys.exit(f"failed: {', '.join(failed)}")
+
+
+def explain(error: Exception) -> str:
+    if isinstance(error, subprocess.CalledProcessError):
+        output = [text if isinstance(text, str) else text.decode(errors="replace") for text in (error.stdout, error.stderr) if text]
+        return "\n".join([f"{error.cmd[0]} ended with status {error.returncode}", *output])
+    return str(error)
+
+
+if __name__ == "__main__":
+    main()
