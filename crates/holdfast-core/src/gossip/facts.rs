@@ -2,103 +2,135 @@
 //!
 //! Each member writes only its own facts. The highest (generation, version) wins, so datagrams may
 //! arrive late or twice. Every datagram carries its sender's facts and those of a few other
-//! members, least often sent first. So news spreads fast, and a member that was away learns
-//! everything, although nobody records who knows what.
+//! members: news first, and then all facts in turn. So news spreads fast, and a member that was away
+//! learns everything, although nobody records who knows what.
+//!
+//! A higher tick bound or another disk usage is no news. Under load they change on every member all the
+//! time, and hundreds of members would leave no room in the datagrams for news of hints (rule Q3).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::types::ids::{NodeId, Partition};
-use crate::types::member::facts::{MemberFacts, NodeFacts};
+use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts};
 use crate::types::member::identity::Generation;
+
+/// News goes first in this many datagrams of each member, as foca's claims do.
+const NEWS_REPEATS: u8 = 10;
 
 /// The latest known facts of all members.
 #[derive(Debug, Default)]
 pub(crate) struct FactTable {
-    /// With each member's facts, how often they were sent since they changed.
-    known: BTreeMap<NodeId, (MemberFacts, u32)>,
+    known: BTreeMap<NodeId, KnownFacts>,
+    /// The other members that hold any hints. Every read asks for them, and usually there is none.
+    with_hints: BTreeSet<NodeId>,
+    /// Facts of other members that this node has passed on.
+    sent_count: u64,
+}
+
+#[derive(Debug)]
+struct KnownFacts {
+    member: MemberFacts,
+    /// How often they were sent since they were news, up to [`NEWS_REPEATS`].
+    repeats: u8,
+    /// [`FactTable::sent_count`] when they were last sent.
+    last_sent: u64,
+}
+
+/// Whether a member's facts differ in more than what changes all the time.
+fn is_news(before: &MemberFacts, after: &MemberFacts) -> bool {
+    let routinely_changed = NodeFacts {
+        tick_bound: after.facts.tick_bound,
+        disk_used_bytes: after.facts.disk_used_bytes,
+        disk_total_bytes: after.facts.disk_total_bytes,
+        ..before.facts.clone()
+    };
+    before.generation != after.generation || routinely_changed != after.facts
 }
 
 impl FactTable {
     /// Stores facts unless newer ones are known.
     pub(crate) fn learn(&mut self, member: MemberFacts) {
-        if self
-            .known
-            .get(&member.node)
-            .is_none_or(|(known, _)| known.age() < member.age())
-        {
-            self.known.insert(member.node, (member, 0));
+        let (repeats, last_sent) = match self.known.get(&member.node) {
+            Some(known) if known.member.age() >= member.age() => return,
+            Some(known) if !is_news(&known.member, &member) => (known.repeats, known.last_sent),
+            _ => (0, 0),
+        };
+        if member.facts.hinted == Hinted::Only(Vec::new()) {
+            self.with_hints.remove(&member.node);
+        } else {
+            self.with_hints.insert(member.node);
         }
+        let known = KnownFacts {
+            member,
+            repeats,
+            last_sent,
+        };
+        self.known.insert(known.member.node, known);
     }
 
     pub(super) fn forget(&mut self, node: NodeId) {
         self.known.remove(&node);
+        self.with_hints.remove(&node);
     }
 
     pub(crate) fn of(&self, node: NodeId) -> Option<&NodeFacts> {
-        self.known.get(&node).map(|(member, _)| &member.facts)
+        self.known.get(&node).map(|known| &known.member.facts)
     }
 
     /// The generation in which a member stated its latest known facts.
     pub(crate) fn generation_of(&self, node: NodeId) -> Option<Generation> {
-        self.known.get(&node).map(|(member, _)| member.generation)
+        self.known.get(&node).map(|known| known.member.generation)
     }
 
     /// Changes this node's own facts, and raises their version.
     pub(crate) fn change(&mut self, me: NodeId, change: impl FnOnce(&mut NodeFacts)) {
-        if let Some((member, times_sent)) = self.known.get_mut(&me) {
+        if let Some(KnownFacts { member, .. }) = self.known.get_mut(&me) {
             let before = member.facts.clone();
             change(&mut member.facts);
             if member.facts != before {
                 member.version += 1;
-                *times_sent = 0;
             }
         }
     }
 
     /// Repeats this node's facts under its new generation.
     pub(crate) fn renew(&mut self, me: NodeId, generation: Generation) {
-        if let Some((member, times_sent)) = self.known.get_mut(&me) {
-            member.generation = generation;
-            *times_sent = 0;
+        if let Some(known) = self.known.get_mut(&me) {
+            known.member.generation = generation;
         }
     }
 
-    /// Chooses the facts that a datagram to `to` carries: this node's own, and those of other
-    /// members that were sent least often.
+    /// Chooses the facts that a datagram to `to` carries: this node's own, then the news that was sent
+    /// least often, then the facts that have waited longest.
     pub(crate) fn piggyback(&mut self, me: NodeId, to: NodeId, count_max: usize) -> Vec<MemberFacts> {
-        let mut chosen: Vec<MemberFacts> = self
-            .known
-            .get(&me)
-            .map(|(member, _)| member.clone())
-            .into_iter()
-            .collect();
+        let mut chosen = Vec::from_iter(self.known.get(&me).map(|known| known.member.clone()));
         while chosen.len() < count_max {
-            let next = self
-                .known
-                .values_mut()
-                .filter(|(member, _)| member.node != to && !chosen.iter().any(|other| other.node == member.node))
-                .min_by_key(|(_, times_sent)| *times_sent);
-            let Some((member, times_sent)) = next else { break };
-            *times_sent = times_sent.saturating_add(1);
-            chosen.push(member.clone());
+            let is_wanted = |node| node != to && !chosen.iter().any(|other| other.node == node);
+            let wanted = self.known.values_mut().filter(|known| is_wanted(known.member.node));
+            let Some(next) = wanted.min_by_key(|known| (known.repeats, known.last_sent)) else {
+                break;
+            };
+            self.sent_count += 1;
+            next.last_sent = self.sent_count;
+            next.repeats = NEWS_REPEATS.min(next.repeats + 1);
+            chosen.push(next.member.clone());
         }
         chosen
     }
 
-    /// Members other than `me` that may hold hints for a partition.
-    pub(crate) fn hint_holders(&self, me: NodeId, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
-        let may_hold =
-            move |(member, _): &&(MemberFacts, u32)| member.node != me && member.facts.hinted.may_hold(partition);
-        self.known.values().filter(may_hold).map(|(member, _)| member.node)
+    /// The other members that may hold hints for a partition.
+    pub(crate) fn hint_holders(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
+        let may_hold = move |node: &NodeId| self.of(*node).is_some_and(|facts| facts.hinted.may_hold(partition));
+        self.with_hints.iter().copied().filter(may_hold)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::ids::{ActorId, Partition, Tick};
-    use crate::types::member::facts::{Hinted, Trust};
+    use crate::types::ids::{ActorId, Tick};
+    use crate::types::member::facts::Trust;
 
     fn member_facts(node: u64, boot: u64, version: u64, used: u64) -> MemberFacts {
         MemberFacts {
@@ -137,22 +169,39 @@ mod tests {
         }
     }
 
+    /// Every change once counted as news. Under load, the members with the lowest ids then took all the room.
     #[test]
-    fn facts_are_sent_in_turn_and_new_ones_first() {
+    fn news_goes_first_while_all_members_change_routinely() {
+        let (me, to, holder) = (NodeId(1), NodeId(2), NodeId(99));
         let mut facts = FactTable::default();
-        for node in 1..=9 {
-            facts.learn(member_facts(node, 1, 1, 0));
+        let mut version = 0;
+        let mut send = |facts: &mut FactTable| {
+            version += 1;
+            (1..holder.0).for_each(|node| facts.learn(member_facts(node, 1, version, version)));
+            let chosen = facts.piggyback(me, to, 3);
+            assert_eq!(chosen[0].node, me);
+            [chosen[1].node, chosen[2].node]
+        };
+        facts.learn(member_facts(holder.0, 1, 1, 0));
+        for _ in 0..50 * usize::from(NEWS_REPEATS) {
+            send(&mut facts);
         }
-        for _ in 0..20 {
-            facts.piggyback(NodeId(1), NodeId(2), 3);
-        }
-        facts.learn(member_facts(7, 1, 2, 50));
-        let chosen = facts.piggyback(NodeId(1), NodeId(2), 3);
-        assert_eq!((chosen[0].node, chosen[1].node), (NodeId(1), NodeId(7)));
-        assert!(
-            chosen.iter().all(|member| member.node != NodeId(2)),
-            "no member is sent its own facts"
+        let in_turn: BTreeSet<NodeId> = (0..49).flat_map(|_| send(&mut facts)).collect();
+        assert_eq!(
+            in_turn,
+            (3..=holder.0).map(NodeId).collect(),
+            "all but sender and receiver"
         );
+        let mut news = member_facts(holder.0, 1, 2, 0);
+        news.facts.hinted = Hinted::Many;
+        facts.learn(news);
+        for _ in 0..NEWS_REPEATS {
+            assert_eq!(send(&mut facts)[0], holder);
+        }
+        assert!(!send(&mut facts).contains(&holder));
+        assert!(facts.hint_holders(Partition(4)).eq([holder]));
+        facts.learn(member_facts(holder.0, 1, 3, 0));
+        assert_eq!(facts.hint_holders(Partition(4)).count(), 0);
     }
 
     #[test]

@@ -310,7 +310,7 @@ impl Gossip {
 
     /// Other members that may hold hints for a partition.
     pub(crate) fn hint_holders(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
-        self.facts.hint_holders(self.me, partition)
+        self.facts.hint_holders(partition)
     }
 
     /// Marks a member as in maintenance, or takes the mark back.
