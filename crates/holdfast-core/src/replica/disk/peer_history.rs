@@ -13,6 +13,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::{ActorId, NodeId, Tick};
 use crate::types::member::facts::NodeFacts;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
+use crate::types::time::Now;
 
 /// Key of the row in [`Space::Meta`].
 const HEARD_KEY: &[u8] = b"heard";
@@ -22,6 +23,10 @@ const HEARD_VERSION: u8 = 1;
 
 /// A bound is noted on disk again when it has grown by this much, in milliseconds.
 const NOTE_EVERY_MS: u64 = 60_000;
+
+/// All members are written in one row, so its length and the news for it both grow with them. After
+/// news from gossip was written, further news waits a second for every so many members.
+const MEMBERS_PER_SECOND_OF_PAUSE: usize = 25;
 
 /// What was heard of one member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +51,10 @@ pub(crate) struct PeerHistory {
     members: BTreeMap<NodeId, PeerRecord>,
     /// The bound of each member when it was last noted, in milliseconds.
     noted_ms: BTreeMap<NodeId, u64>,
+    /// News from gossip has not been written yet.
+    is_unwritten: bool,
+    /// That news waits until this time, in monotonic microseconds.
+    paused_until_us: u64,
 }
 
 impl PeerHistory {
@@ -60,7 +69,7 @@ impl PeerHistory {
         let members = decode(&row).unwrap_or_default();
         Ok(Self {
             members,
-            noted_ms: BTreeMap::new(),
+            ..Self::default()
         })
     }
 
@@ -94,7 +103,8 @@ impl PeerHistory {
             return (known, is_newer);
         }
         if past.run == said.run {
-            return (past.judge(said), false);
+            // Gossip may have told of this start first, and a start is on disk before it is answered.
+            return (past.judge(said), self.is_unwritten);
         }
         let next = PeerRecord {
             boot_before: past.boot_before.max(past.boot),
@@ -154,7 +164,19 @@ impl PeerHistory {
         is_due
     }
 
-    pub(crate) fn write(&self, batch: &mut Batch) {
+    /// Whether to write now what gossip has told. `is_news`: it has just told something that must be written.
+    pub(crate) fn is_write_due(&mut self, is_news: bool, now: Now) -> bool {
+        self.is_unwritten |= is_news;
+        let is_due = self.is_unwritten && now.mono_us >= self.paused_until_us;
+        if is_due {
+            let pause_s = (self.members.len() / MEMBERS_PER_SECOND_OF_PAUSE) as u64;
+            self.paused_until_us = now.after_ms(pause_s * 1_000);
+        }
+        is_due
+    }
+
+    pub(crate) fn write(&mut self, batch: &mut Batch) {
+        self.is_unwritten = false;
         let mut row = Encoder::with_capacity(2 + self.members.len() * 64);
         row.u8(HEARD_VERSION);
         row.count(self.members.len());
@@ -399,6 +421,26 @@ mod tests {
             (PriorKnowledge::Later, false),
             "a copy from before it went on under another actor"
         );
+    }
+
+    #[test]
+    fn among_many_members_gossip_waits_for_a_pause_but_an_announcement_does_not() {
+        let at_s = |seconds: u64| Now {
+            wall_ms: 0,
+            mono_us: seconds * 1_000_000,
+        };
+        let mut heard = PeerHistory::default();
+        for node in 0..100 {
+            heard.told(NodeId(node), &facts(1, 10));
+        }
+        assert!(heard.is_write_due(true, at_s(0)));
+        heard.write(&mut Batch::default());
+        let is_news = heard.told(NODE, &facts(2, 10));
+        assert!(is_news && !heard.is_write_due(is_news, at_s(3)));
+        assert_eq!(heard.announced(NODE, &start(2, 5, 10)), (PriorKnowledge::Nothing, true));
+        assert!(heard.is_write_due(false, at_s(4)), "the news is not forgotten");
+        heard.write(&mut Batch::default());
+        assert!(!heard.is_write_due(false, at_s(60)));
     }
 
     #[test]

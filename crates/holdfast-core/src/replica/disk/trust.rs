@@ -225,7 +225,7 @@ impl Disk<'_> {
             let facts = io.membership.gossip.facts_of(member.id);
             is_news |= facts.is_some_and(|facts| history.told(member.id, facts));
         }
-        if is_news {
+        if history.is_write_due(is_news, io.now) {
             self.write_peer_history();
         }
     }
@@ -274,11 +274,11 @@ impl Disk<'_> {
             .patient_until_us
             .get_or_insert(self.now().after_ms(PATIENCE_MS));
         let is_patient = self.now().mono_us < patient_until_us;
-        let members: Vec<NodeId> = self.layout().members().iter().map(|member| member.id).collect();
+        let members = self.layout().members().iter().map(|member| member.id);
         let answered = |node: &NodeId| *node == self.me() || self.state.trust.answered.contains_key(node);
-        let is_majority = 2 * self.layout().voters().filter(answered).count() > self.layout().voters().count();
+        let is_majority = || 2 * self.layout().voters().filter(answered).count() > self.layout().voters().count();
         let is_awaited = |node: &NodeId| is_patient && !answered(node) && !self.membership().gossip.is_down(*node);
-        if !is_majority || members.iter().any(is_awaited) {
+        if members.clone().any(|node| is_awaited(&node)) || !is_majority() {
             return;
         }
         if self.state.identity.disk == DataState::New {
@@ -292,7 +292,7 @@ impl Disk<'_> {
         self.state.clock.bound_written(bound, seq);
         self.state.trust.confirmed_in = Some(seq);
         self.announce_trust();
-        let others = members.into_iter().filter(|node| *node != self.config().node);
+        let others = members.filter(|node| *node != self.config().node);
         let up: Vec<NodeId> = others.filter(|node| self.is_up(*node)).collect();
         self.io_mut().follow_ups.catch_up.extend(up);
     }
