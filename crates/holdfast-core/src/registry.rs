@@ -198,6 +198,11 @@ impl Registry {
             .collect()
     }
 
+    /// The settings of all buckets, including the deleted ones, of which rows may be left.
+    pub(crate) fn all_bucket_settings(&self) -> impl Iterator<Item = BucketSettings> {
+        self.buckets.values().map(|bucket| bucket.settings)
+    }
+
     pub fn buckets(&self) -> impl Iterator<Item = &Arc<Bucket>> {
         self.buckets
             .values()

@@ -34,6 +34,7 @@ use crate::types::scrub::{DiskHealth, ScrubReport};
 use crate::wire::operation::{Layer, Operation};
 use chunk_repair::ChunkRepairs;
 use repair_progress::RepairProgress;
+use schedule::ComparisonTurns;
 
 pub(crate) struct AntiEntropyLayer;
 
@@ -62,8 +63,7 @@ pub(crate) struct AntiEntropy {
     compared_without_chunks: BTreeMap<NodeId, u8>,
     /// When the next comparison begins, in monotonic microseconds.
     next_compare_us: Option<u64>,
-    /// The member of the last comparison.
-    compared_last: Option<NodeId>,
+    turns: ComparisonTurns,
     /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
     next_registry_repair_us: Option<u64>,
     /// Keys being repaired, so that a popular stale key is repaired only once.

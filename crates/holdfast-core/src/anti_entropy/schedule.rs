@@ -1,6 +1,10 @@
 //! When this node compares itself with which member (rule A1): with one after the other at a fixed
 //! interval, and at once with a member that has returned.
+//!
+//! In a large cluster most members share nothing with this node but the registry. They get few turns, so
+//! the time until a missed write is repaired does not grow with the members.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
@@ -11,6 +15,34 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
+
+/// One in so many comparisons is with a member that shares no partition. That keeps the registry equal
+/// between groups of members that have no partition in common.
+const UNRELATED_EVERY: u64 = 10;
+
+/// Whose turn it is. Each node begins after its own id, so that nodes which start together do not all
+/// compare with the same member.
+#[derive(Default)]
+pub(super) struct ComparisonTurns {
+    count: u64,
+    last_preferred: Option<NodeId>,
+    last_unrelated: Option<NodeId>,
+}
+
+impl ComparisonTurns {
+    /// Chooses the next member from two ascending lists.
+    fn next(&mut self, me: NodeId, preferred: &[NodeId], unrelated: &[NodeId]) -> Option<NodeId> {
+        self.count += 1;
+        let is_unrelated = preferred.is_empty() || !unrelated.is_empty() && self.count.is_multiple_of(UNRELATED_EVERY);
+        let (members, last) = if is_unrelated {
+            (unrelated, &mut self.last_unrelated)
+        } else {
+            (preferred, &mut self.last_preferred)
+        };
+        let next = members.iter().find(|node| **node > last.unwrap_or(me));
+        Some(*last.insert(*next.or(members.first())?))
+    }
+}
 
 impl AntiEntropyStep<'_> {
     /// Brings this node and a member up to date with each other after one of them was away:
@@ -53,21 +85,30 @@ impl AntiEntropyStep<'_> {
             return;
         }
         self.anti_entropy.next_compare_us = Some(self.now().mono_us.saturating_add(every_us));
-        let members = self.layout().members().iter().map(|member| member.id);
-        let up: Vec<NodeId> = members.filter(|node| *node != self.me() && self.is_up(*node)).collect();
-        let wanted: Vec<NodeId> = up
-            .iter()
-            .copied()
-            .filter(|node| self.disk().trust().is_to_fill_from(*node))
-            .collect();
-        let up = if wanted.is_empty() { up } else { wanted };
-        let after = self.anti_entropy.compared_last;
-        let next = up.iter().find(|node| Some(**node) > after).or(up.first()).copied();
+        let (me, (preferred, unrelated)) = (self.me(), self.members_to_compare());
         self.repair_hints();
-        if let Some(node) = next {
-            self.anti_entropy.compared_last = Some(node);
+        if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {
             CompareOp::spawn(self, node);
         }
+    }
+
+    /// The members that are up: those that share a partition with this node or have not caught up with it,
+    /// and the rest. A node that refills its disk compares only with the members that it still needs.
+    fn members_to_compare(&self) -> (Vec<NodeId>, Vec<NodeId>) {
+        let (layout, me) = (self.layout(), self.me());
+        let members = layout.members().iter().map(|member| member.id);
+        let up = members.filter(|node| *node != me && self.is_up(*node));
+        let sources: Vec<NodeId> = up
+            .clone()
+            .filter(|node| self.disk().trust().is_to_fill_from(*node))
+            .collect();
+        if !sources.is_empty() {
+            return (sources, Vec::new());
+        }
+        let n_max = self.buckets().n_max();
+        let homes = layout.partitions().map(|partition| layout.old_list(partition, n_max));
+        let sharing: BTreeSet<&NodeId> = homes.filter(|homes| homes.contains(&me)).flatten().collect();
+        up.partition(|node| sharing.contains(node) || !self.anti_entropy.has_caught_up_with(*node))
     }
 
     /// Time between two comparisons, in microseconds. It is shorter while this node refills a lost
@@ -86,5 +127,21 @@ impl AntiEntropyStep<'_> {
                 .min(every_us),
             None => every_us,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_member_gets_a_turn_and_preferred_ones_get_most() {
+        let (preferred, unrelated) = ([2, 6, 8].map(NodeId), [1, 7].map(NodeId));
+        let mut turns = ComparisonTurns::default();
+        let chosen = (0..20).filter_map(|_| turns.next(NodeId(5), &preferred, &unrelated));
+        let chosen: Vec<u64> = chosen.map(|node| node.0).collect();
+        assert_eq!(chosen, [6, 8, 2, 6, 8, 2, 6, 8, 2, 7, 6, 8, 2, 6, 8, 2, 6, 8, 2, 1]);
+        assert_eq!(turns.next(NodeId(5), &[], &unrelated), Some(NodeId(7)));
+        assert_eq!(turns.next(NodeId(5), &[], &[]), None);
     }
 }

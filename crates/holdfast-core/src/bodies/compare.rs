@@ -27,7 +27,8 @@ pub(crate) fn shared_chunk_pieces(
     };
     let (first, last) = (number(&range.from, 0), number(&range.to, partitions));
     let mut pieces = Vec::new();
-    for partition in (first..partitions.min(last + 1)).map(|number| Partition(number as u16)) {
+    let in_range = (first..partitions.min(last + 1)).map(|number| Partition(number as u16));
+    for partition in in_range.filter(may_share_chunks(step, peer)) {
         let start = partition.0.to_be_bytes().to_vec();
         let whole = KeyRange::new(start.clone(), after_prefix(start));
         let part = whole.cut_to(range);
@@ -71,10 +72,8 @@ pub(crate) fn shared_chunks(
     let first = from
         .get(..2)
         .map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
-    for partition in (first..=u16::MAX).take(step.layout().partition_count()).map(Partition) {
-        if usize::from(partition.0) >= step.layout().partition_count() {
-            break;
-        }
+    let from_first = step.layout().partitions().skip(first.into());
+    for partition in from_first.filter(may_share_chunks(step, peer)) {
         let mut after = last_chunk_before(partition, from);
         loop {
             let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE)?;
@@ -100,6 +99,13 @@ pub(crate) fn shared_chunks(
         }
     }
     Ok(RangeRows { rows, to: to.to_vec() })
+}
+
+/// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of
+/// other partitions need not be read, and in a large cluster those are nearly all.
+pub(crate) fn may_share_chunks<'a>(step: &ReplicaStep<'a>, peer: NodeId) -> impl Fn(&Partition) -> bool + use<'a> {
+    let (layout, nodes, n_max) = (step.layout(), [step.me(), peer], step.buckets().n_max());
+    move |partition| Placement::of_partition(layout, *partition, n_max.into()).is_compared_between(nodes)
 }
 
 fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use crate::anti_entropy::compare::answer::{in_groups, shared_fingerprint, shared_pieces, shared_range};
 use crate::anti_entropy::compare::differences::{Task, task_for_own};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
+use crate::bodies::compare::may_share_chunks;
 use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
@@ -215,8 +216,11 @@ impl CompareOp {
         }
         let first = self.partition;
         let (mut count, last) = (0, partitions.min(first.saturating_add(PARTITIONS_PER_QUESTION)));
+        let may_share = may_share_chunks(step.replica(), self.peer);
         while count < CHUNKS_PER_QUESTION && self.partition < last {
-            count += step.chunks_mut().count(Partition(self.partition));
+            if may_share(&Partition(self.partition)) {
+                count += step.chunks_mut().count(Partition(self.partition));
+            }
             self.partition += 1;
         }
         let key = |partition: u16| partition.to_be_bytes().to_vec();

@@ -91,6 +91,15 @@ impl Buckets<'_> {
             .collect()
     }
 
+    /// The highest N of any bucket; in a joint layout, the highest old one. Two members that are not both
+    /// among so many homes of a partition have nothing in common there but the registry.
+    pub(crate) fn n_max(&self) -> u8 {
+        let settings = self.registry().all_bucket_settings();
+        settings
+            .map(|settings| self.layout().n_of(settings.copies())[0])
+            .fold(N_DEFAULT, u8::max)
+    }
+
     /// The N of a bucket. `None`: this node has not heard of the bucket yet.
     pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
         let is_known = id == SYSTEM_BUCKET || self.registry().bucket_by_id(id).is_some() || self.registry().is_past(id);

@@ -6,7 +6,7 @@ use crate::replica::fingerprints::Fingerprints;
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::place::{after_key, bucket_of_row};
+use crate::types::place::{BUCKET_PREFIX_BYTES, after_key, after_prefix, bucket_of_row};
 use crate::types::storage::{Space, Visit};
 use crate::wire::message::{RangeRows, Refusal};
 
@@ -85,9 +85,16 @@ impl Fingerprints<'_> {
                 return Visit::Stop;
             }
             let common = bucket_of_row(key).is_some_and(|(partition, bucket)| self.both_hold(peer, partition, bucket));
-            if common {
-                rows.push((key.to_vec(), self.compared_digest(space, value)));
+            if !common {
+                // In a large cluster two members share a small part of their disks, perhaps only the registry.
+                let next_bucket = key
+                    .get(..BUCKET_PREFIX_BYTES)
+                    .map(|prefix| after_prefix(prefix.to_vec()));
+                return next_bucket
+                    .filter(|next| !next.is_empty())
+                    .map_or(Visit::Next, Visit::SeekTo);
             }
+            rows.push((key.to_vec(), self.compared_digest(space, value)));
             Visit::Next
         })?;
         Ok(RangeRows { rows, to: end })

@@ -5,6 +5,7 @@
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::small_cluster::{
@@ -239,4 +240,58 @@ fn a_node_catches_up_when_its_disk_has_room_again() {
     cluster.nodes[2].1.set_full(false);
     cluster.pass_ms(5_000);
     assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
+}
+
+/// Puts a key that only its first home gets, and returns the indexes of its homes.
+fn put_on_one_home(cluster: &mut SmallCluster, name: &str) -> Vec<usize> {
+    let place = Place::of_object(&spread(), &key(name), PARTITION_BITS);
+    let homes = cluster.layout.homes(place.partition, spread().n);
+    let homes: Vec<usize> = homes.map(|home| home.0 as usize - 1).collect();
+    cluster.loses = |_, _, message| matches!(message, Message::Write(_));
+    let answer = cluster.ask_as(1_000, homes[0], put(BucketSettings { w: 1, ..spread() }, key(name)));
+    assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+    cluster.settle();
+    cluster.loses = |_, _, _| false;
+    homes
+}
+
+/// Nodes once compared with all members in turn. In a large cluster few of those share a partition
+/// with a node, so a missed write stayed missing for hours.
+#[test]
+fn comparisons_prefer_members_that_share_a_partition() {
+    let mut cluster = SmallCluster::configured(24, None, |config| config.compare_every_ms = 20_000);
+    let homes = put_on_one_home(&mut cluster, "missed");
+    let is_on_all_homes = |cluster: &SmallCluster| homes.iter().all(|at| rows(cluster, *at, Space::Rows).len() == 1);
+    assert!(!is_on_all_homes(&cluster));
+    // Each node is a home of two partitions, so it takes turns with at most four other homes.
+    cluster.pass_ms(5 * 20_000);
+    assert!(is_on_all_homes(&cluster));
+    for (at, (node, _)) in cluster.nodes.iter().enumerate() {
+        assert_eq!(node.not_caught_up(), [], "node {at}");
+    }
+}
+
+/// To list the few rows that it shared with a member, a node once read all rows between them: its
+/// whole disk, if they shared only the registry. Here the rows that it must skip cannot be read.
+#[test]
+fn a_comparison_skips_the_rows_that_two_members_do_not_share() {
+    let mut cluster = SmallCluster::new(6);
+    put_all(&mut cluster, 0..48);
+    cluster.settle();
+    let homes = put_on_one_home(&mut cluster, "missed");
+    let (holder, other) = (homes[0], homes[1]);
+    let (own, others) = (rows(&cluster, holder, Space::Rows), rows(&cluster, other, Space::Rows));
+    let is_in_one_partition = |one: &[u8], another: &[u8]| one[..2] == another[..2];
+    let missed = Place::of_object(&spread(), &key("missed"), PARTITION_BITS).row_key();
+    // The first row of a partition is read, to learn that the partition is not shared.
+    let skipped = own.windows(2).find(|pair| {
+        let mut shared = others.iter().map(|(key, _)| key).chain([&missed]);
+        is_in_one_partition(&pair[0].0, &pair[1].0) && !shared.any(|key| is_in_one_partition(key, &pair[0].0))
+    });
+    let skipped = &skipped.expect("an unshared partition with two rows")[1].0;
+    assert!(cluster.nodes[holder].1.corrupt(Space::Rows, skipped));
+    cluster.part(holder, other);
+    cluster.join(holder, other);
+    cluster.settle();
+    assert_eq!(rows(&cluster, other, Space::Rows).len(), others.len() + 1);
 }
