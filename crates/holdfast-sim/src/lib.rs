@@ -27,6 +27,7 @@ pub mod chord;
 mod converged;
 mod rounds;
 pub mod seed;
+pub mod traffic;
 pub mod workload;
 
 // Layer: running seeds.

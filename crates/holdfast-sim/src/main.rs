@@ -8,6 +8,7 @@ mod free_lists;
 
 use std::process::ExitCode;
 
+use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_core::types::planted::Planted;
 use holdfast_sim::checkers::Violation;
 use holdfast_sim::chord::{figures, invariant};
@@ -16,6 +17,7 @@ use holdfast_sim::many_seeds::{Detection, FaultHunt, find_faults, run_seeds};
 use holdfast_sim::run::run;
 use holdfast_sim::seed::{RunOptions, SeedReport};
 use holdfast_sim::trace::TraceDetail;
+use holdfast_sim::traffic;
 
 use free_lists::FreeLists;
 
@@ -36,7 +38,9 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --chord [--sizes P]                            repeat the measurements of the Chord papers,
                                                                       with up to 2^P nodes
        cargo xtask sim --chord --storms N                             check Chord's invariant over N seeds, and that
-                                                                      every planted flaw breaks it";
+                                                                      every planted flaw breaks it
+       cargo xtask sim --traffic [--nodes N]                          count what each node sends among 10, 100 and 255
+                                                                      members, or among N";
 
 /// The largest ring that `--chord` measures has 2 to this power nodes.
 const CHORD_SIZES: u64 = 14;
@@ -56,6 +60,8 @@ enum UsageError {
     NotANumber { name: String, value: String },
     #[error("there is no planted fault `{0}`; the faults are {faults:?}", faults = all_faults())]
     UnknownFault(String),
+    #[error("a cluster has 1 to {MEMBERS_MAX} members, not {0}")]
+    ClusterSize(u64),
 }
 
 struct Arguments(Vec<String>);
@@ -113,6 +119,14 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     }
     if arguments.flag("--chord") {
         figures::print(arguments.number("--sizes")?.unwrap_or(CHORD_SIZES) as u32);
+        return Ok(true);
+    }
+    if arguments.flag("--traffic") {
+        match arguments.number("--nodes")? {
+            None => traffic::table::print(&traffic::table::SIZES),
+            Some(count) if (1..=MEMBERS_MAX as u64).contains(&count) => traffic::table::print(&[count as usize]),
+            Some(count) => return Err(UsageError::ClusterSize(count)),
+        }
         return Ok(true);
     }
     if let Some(seed) = arguments.number("--seed")? {

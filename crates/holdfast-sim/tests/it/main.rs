@@ -14,5 +14,6 @@ mod members;
 mod one_key;
 mod planted;
 mod small_cluster;
+mod traffic;
 mod writes;
 mod wrong_clocks;

@@ -1,0 +1,212 @@
+//! Nodes on a network without faults, whose messages are counted.
+//!
+//! The simulator's `World` does not fit here: its checkers inspect every pair of members each second,
+//! and it leaves out the timers of comparisons and garbage collection.
+
+use std::sync::Arc;
+
+use holdfast_core::config::{COMPARE_EVERY_MS, LIVES_KEPT, NodeConfig, SCRUB_EVERY_MS};
+use holdfast_core::layout::Layout;
+use holdfast_core::node::{Input, Node};
+use holdfast_core::types::fingerprint::FingerprintKey;
+use holdfast_core::types::ids::{ActorId, ClusterId, NodeId, Partition, RequestId};
+use holdfast_core::types::storage::Storage;
+use holdfast_core::types::time::Now;
+use holdfast_core::wire::effect::{ClientToken, Effect};
+use holdfast_core::wire::request::{Answer, ClientRequest, Request};
+use holdfast_store::MemoryStore;
+use holdfast_store::memory::StoreEvent;
+
+use super::counts::TrafficCounts;
+use crate::plan::layout;
+use crate::rng::{Rng, Stream};
+use crate::truth::EPOCH_MS;
+use crate::world::queue::EventQueue;
+
+/// 1,024 partitions, as in every real cluster.
+const PARTITION_BITS: u8 = 10;
+
+/// A fifth of the default, so that the gate takes one minute and a measurement sees a whole collection.
+const MESSAGE_LIFE_MS: u64 = 12_000;
+
+/// Garbage is due within the warm-up. The first sweep follows after this time, and the next one after the run.
+const DEAD_WAIT_MS: u64 = 12_000;
+
+/// The time that a message takes, and an operation of a disk.
+const LATENCY_US: u64 = 500;
+
+pub(super) const SECOND_US: u64 = 1_000_000;
+
+struct Member {
+    node: Node,
+    store: MemoryStore,
+    /// When the next `Timer` input is planned.
+    timer_us: Option<u64>,
+}
+
+/// The node at index `i` has the id `i + 1`. All clocks show the true time.
+pub(super) struct CountedCluster {
+    pub(super) layout: Arc<Layout>,
+    members: Vec<Member>,
+    inputs: EventQueue<(usize, Input)>,
+    now_us: u64,
+    last_request: u64,
+    counts: TrafficCounts,
+}
+
+impl CountedCluster {
+    /// Starts all members at once. They connect to each other within a second.
+    pub(super) fn start(count: usize) -> Self {
+        let (layout, mut rng) = (layout(count, PARTITION_BITS), Rng::new(0, Stream::World));
+        let (mut members, mut inputs) = (Vec::new(), EventQueue::new());
+        for at in 0..count {
+            let mut store = MemoryStore::new();
+            let (node, first_write) = Node::start(config(node_at(at), &layout), &mut store).expect("an empty disk");
+            store.sync();
+            inputs.push(0, (at, Input::Synced(first_write)));
+            for peer in (0..count).filter(|peer| *peer != at) {
+                inputs.push(rng.between(LATENCY_US, SECOND_US), (at, Input::PeerUp(node_at(peer))));
+            }
+            members.push(Member {
+                node,
+                store,
+                timer_us: None,
+            });
+        }
+        Self {
+            layout,
+            members,
+            inputs,
+            now_us: 0,
+            last_request: 0,
+            counts: TrafficCounts::new(count),
+        }
+    }
+
+    /// Returns what is sent and written during a phase.
+    pub(super) fn count(&mut self, phase: impl FnOnce(&mut Self)) -> TrafficCounts {
+        self.counts = TrafficCounts::new(self.members.len());
+        phase(self);
+        std::mem::replace(&mut self.counts, TrafficCounts::new(self.members.len()))
+    }
+
+    /// Plans a client's request to a node.
+    pub(super) fn submit(&mut self, at: usize, after_us: u64, what: Request) {
+        self.last_request += 1;
+        let request = ClientRequest {
+            request: RequestId(self.last_request.into()),
+            deadline_ms: 10_000,
+            what,
+        };
+        let input = Input::Client(ClientToken(self.last_request), request);
+        self.inputs.push(self.now_us + after_us, (at, input));
+    }
+
+    /// Lets the member with the highest id gossip that it holds hints for a partition.
+    pub(super) fn announce_hints(&mut self, partition: Partition) {
+        if let Some(last) = self.members.last_mut() {
+            last.node.set_hinted_partitions(&[partition]);
+        }
+    }
+
+    /// Whether that news has reached all other members.
+    pub(super) fn do_all_know_of_hints(&self, partition: Partition) -> bool {
+        let mut others = self.members.iter().rev().skip(1);
+        others.all(|member| !member.node.hint_holders(partition).is_empty())
+    }
+
+    pub(super) fn run_for_s(&mut self, seconds: u64) {
+        let until_us = self.now_us + seconds * SECOND_US;
+        while self.inputs.next_at_us().is_some_and(|at_us| at_us < until_us)
+            && let Some((at_us, (at, input))) = self.inputs.pop()
+        {
+            self.now_us = at_us;
+            // A timer that an earlier one has replaced stays in the queue.
+            if !matches!(input, Input::Timer) || self.members[at].timer_us.take_if(|us| *us == at_us).is_some() {
+                self.feed(at, input);
+            }
+        }
+        self.now_us = until_us;
+    }
+
+    fn feed(&mut self, at: usize, input: Input) {
+        let Member { node, store, timer_us } = &mut self.members[at];
+        let now = Now {
+            wall_ms: EPOCH_MS + self.now_us / 1_000,
+            mono_us: self.now_us,
+        };
+        let (mut effects, written) = (Vec::new(), store.last_write());
+        node.handle(now, input, store, &mut effects);
+        self.counts.batches += store.last_write().0 - written.0;
+        for event in store.take_events() {
+            self.inputs.push(self.now_us + LATENCY_US, (at, input_of(event)));
+        }
+        if let Some(wanted_us) = node.next_timer_us().map(|wanted_us| wanted_us.max(now.mono_us + 1))
+            && timer_us.is_none_or(|planned_us| wanted_us < planned_us)
+        {
+            *timer_us = Some(wanted_us);
+            self.inputs.push(wanted_us, (at, Input::Timer));
+        }
+        for effect in effects {
+            self.carry_out(at, effect);
+        }
+    }
+
+    fn carry_out(&mut self, at: usize, effect: Effect) {
+        let (to, input) = match effect {
+            Effect::Send(to, envelope) => {
+                self.counts.add_message(at, &envelope);
+                (to, Input::Peer(node_at(at), envelope))
+            }
+            Effect::Datagram(to, datagram) => {
+                self.counts.add_datagram(at, &datagram);
+                (to, Input::Datagram(node_at(at), datagram))
+            }
+            Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
+            | Effect::PutDataAside
+            | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
+            Effect::Answer(..)
+            | Effect::Found(..)
+            | Effect::RegistryChanged(_)
+            | Effect::LayoutChanged(_)
+            | Effect::LayoutAnswer(..)
+            | Effect::Event(_) => return,
+        };
+        self.inputs.push(self.now_us + LATENCY_US, (to.0 as usize - 1, input));
+    }
+}
+
+const fn node_at(at: usize) -> NodeId {
+    NodeId(at as u64 + 1)
+}
+
+fn config(node: NodeId, layout: &Arc<Layout>) -> NodeConfig {
+    NodeConfig {
+        cluster: ClusterId(1),
+        node,
+        layout: Arc::clone(layout),
+        fresh_actor: ActorId(node.0),
+        started_ms: EPOCH_MS,
+        is_disk_lost: false,
+        gives_up_lost_data: false,
+        kernel: [1; 16],
+        message_life_ms: MESSAGE_LIFE_MS,
+        dead_wait_ms: DEAD_WAIT_MS,
+        lives_kept: LIVES_KEPT,
+        fingerprint_key: FingerprintKey([7; 32]),
+        compare_every_ms: COMPARE_EVERY_MS,
+        scrub_every_ms: SCRUB_EVERY_MS,
+        addresses: Arc::default(),
+        gossip_seed: node.0,
+        planted: None,
+    }
+}
+
+fn input_of(event: StoreEvent) -> Input {
+    match event {
+        StoreEvent::Synced(seq) => Input::Synced(seq),
+        StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
+        StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
+        StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
+    }
+}

@@ -1,0 +1,189 @@
+//! A load that is the same for each node, however many there are. All of it goes to one bucket with
+//! the default settings.
+//!
+//! Each node has one client, which makes its requests at a fixed moment of each second. It never waits
+//! for an answer: without faults, a request is done long before the next second.
+
+use bytes::Bytes;
+use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, default_shards, system_settings};
+use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
+use holdfast_core::wire::registry_change::RegistryRow;
+use holdfast_core::wire::request::{Get, List, Put, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
+
+use super::cluster::{CountedCluster, SECOND_US};
+use crate::truth::EPOCH_MS;
+
+const BUCKET: &str = "load";
+
+const SMALL_BODY: Bytes = Bytes::from_static(&[1; 1 << 10]);
+
+/// Real chunks have 4 MiB. Their length changes no count of messages.
+const CHUNK: Bytes = Bytes::from_static(&[2; CHUNK_BYTES as usize]);
+const CHUNK_BYTES: u32 = 64 << 10;
+const CHUNKS_PER_BODY: u32 = 2;
+
+/// A large body may be committed for a day, as on real nodes.
+const COMMIT_DEADLINE_MS: u64 = EPOCH_MS + 24 * 3_600_000;
+
+const DELETE_EVERY_S: u64 = 5;
+const LARGE_EVERY_S: u64 = 10;
+const LIST_EVERY_S: u64 = 60;
+const KEYS_PER_PAGE: u32 = 100;
+
+pub(super) struct SteadyLoad {
+    settings: BucketSettings,
+    members: u64,
+    second: u64,
+}
+
+impl SteadyLoad {
+    /// Creates the bucket.
+    pub(super) fn begin(cluster: &mut CountedCluster) -> Self {
+        let members = cluster.layout.members().len();
+        let settings = BucketSettings {
+            id: bucket_id(BUCKET, 0),
+            version: 1,
+            shards: default_shards(members, cluster.layout.partition_count()),
+            n: N_DEFAULT,
+            r: 2,
+            w: 2,
+            sloppy: true,
+            strict: false,
+        };
+        let bucket = RegistryEntry::Bucket(Bucket {
+            name: BUCKET.into(),
+            settings,
+            owner: String::new(),
+            created_ms: EPOCH_MS,
+            conflict: Conflict::Newest,
+            state: BucketState::Live,
+            deletions: 0,
+            access: BucketAccess::default(),
+        });
+        let creation = RegistryRow::default().replace(system_settings(members), &bucket);
+        cluster.submit(0, 0, Request::Put(creation));
+        cluster.run_for_s(1);
+        Self {
+            settings,
+            members: members as u64,
+            second: 0,
+        }
+    }
+
+    pub(super) fn run_one_second(&mut self, cluster: &mut CountedCluster) {
+        for client in 0..self.members {
+            let after_us = client * SECOND_US / self.members;
+            for request in [self.small_requests(client), self.large_requests(client)].concat() {
+                cluster.submit(client as usize, after_us, request);
+            }
+        }
+        cluster.run_for_s(1);
+        self.second += 1;
+    }
+
+    /// Puts a new key and gets the last one. Some seconds also delete an earlier key, or list a page.
+    fn small_requests(&self, client: u64) -> Vec<Request> {
+        let key = |age_s| self.key(format!("small/{client}/{}", self.second.saturating_sub(age_s)));
+        let mut requests = vec![
+            self.put(key(0), object(StoredBody::Inline(SMALL_BODY))),
+            self.get(key(1)),
+        ];
+        // The clients take turns, so that the load of the cluster is even.
+        let turn = self.second + client;
+        if turn.is_multiple_of(DELETE_EVERY_S) {
+            requests.push(self.put(key(2), PutValue::Deletion));
+        }
+        if turn.is_multiple_of(LIST_EVERY_S) {
+            requests.push(Request::List(List {
+                settings: self.settings,
+                prefix: "small/".into(),
+                delimiter: String::new(),
+                after: String::new(),
+                count_max: KEYS_PER_PAGE,
+            }));
+        }
+        requests
+    }
+
+    /// Overwrites and reads the client's large object in three successive seconds. The old body becomes garbage.
+    fn large_requests(&self, client: u64) -> Vec<Request> {
+        let (settings, key) = (self.settings, self.key(format!("large/{client}")));
+        let part = PartId((self.second / LARGE_EVERY_S * self.members + client + 1).into());
+        let chunks = (0..CHUNKS_PER_BODY).map(|index| ChunkId { part, index });
+        let write = |id| {
+            Request::WriteChunk(WriteChunk {
+                settings,
+                owner: key.clone(),
+                id,
+                commit_deadline_ms: COMMIT_DEADLINE_MS,
+                body: CHUNK,
+            })
+        };
+        let read = |id| {
+            Request::ReadChunk(ReadChunk {
+                settings,
+                id,
+                from: 0,
+                length: CHUNK_BYTES,
+            })
+        };
+        match self.second % LARGE_EVERY_S {
+            0 => chunks.map(write).collect(),
+            1 => vec![self.put(key, object(chunked_body(part)))],
+            2 => chunks.map(read).chain([self.get(key)]).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    const fn key(&self, key: String) -> ObjectKey {
+        ObjectKey {
+            bucket: self.settings.id,
+            key,
+        }
+    }
+
+    const fn put(&self, key: ObjectKey, value: PutValue) -> Request {
+        Request::Put(Put {
+            settings: self.settings,
+            key,
+            context: None,
+            value,
+            w: None,
+            wait_all: false,
+            condition: None,
+        })
+    }
+
+    const fn get(&self, key: ObjectKey) -> Request {
+        Request::Get(Get {
+            settings: self.settings,
+            key,
+            r: None,
+            bodies: WantedBodies::Newest,
+        })
+    }
+}
+
+fn object(body: StoredBody) -> PutValue {
+    PutValue::Object {
+        etag: "0123456789abcdef0123456789abcdef".into(),
+        headers: Vec::new(),
+        body,
+    }
+}
+
+fn chunked_body(id: PartId) -> StoredBody {
+    let part = ManifestPart {
+        id,
+        number: 1,
+        size: (CHUNKS_PER_BODY * CHUNK_BYTES).into(),
+        chunk_bytes: CHUNK_BYTES,
+        checksums: Vec::new(),
+    };
+    StoredBody::Chunked {
+        manifest: Manifest { parts: vec![part] },
+        commit_deadline_ms: COMMIT_DEADLINE_MS,
+    }
+}

@@ -1,0 +1,43 @@
+//! What a node sends must not grow with the number of members, unless its work does.
+
+use holdfast_sim::traffic::Traffic;
+use holdfast_sim::traffic::counts::TrafficKind::{
+    Chord, Chunks, Comparisons, GarbageCollection, Gets, Gossip, Listings, Other, Writes,
+};
+use holdfast_sim::traffic::counts::{TrafficCounts, TrafficKind};
+
+const FEW: u64 = 8;
+const FACTOR: u64 = 4;
+
+/// The messages of one node in the larger cluster, in percent of those in the smaller one.
+fn growth_percent(few: &TrafficCounts, many: &TrafficCounts, kinds: &[TrafficKind]) -> u64 {
+    let [few, many] = [few, many].map(|counts| counts.total(kinds).messages);
+    assert!(few > 0 && many > 0, "no messages of {kinds:?}");
+    100 * many / (FACTOR * few)
+}
+
+#[test]
+fn a_node_sends_about_as_much_among_four_times_the_members() {
+    let [few, many] = [FEW, FACTOR * FEW].map(|members| Traffic::measure(members as usize));
+    let idle = growth_percent(&few.idle, &many.idle, &TrafficKind::ALL);
+    assert!(idle <= 110, "idle: {idle} %");
+    assert_eq!(many.idle.batches, 0, "an idle node writes nothing");
+    // In a larger cluster a node is less often a home of its client's key, which costs some more messages.
+    for kinds in [&[Gossip, Chord, Comparisons, Other][..], &[Writes], &[Gets], &[Chunks]] {
+        let growth = growth_percent(&few.loaded, &many.loaded, kinds);
+        assert!(growth <= 130, "{kinds:?}: {growth} %");
+    }
+    // A listing and the gate must ask every member, and so must a node that starts.
+    for growth in [
+        growth_percent(&few.loaded, &many.loaded, &[Listings]),
+        growth_percent(&few.loaded, &many.loaded, &[GarbageCollection]),
+        growth_percent(&few.start, &many.start, &TrafficKind::ALL),
+    ] {
+        assert!(growth <= 130 * FACTOR, "{growth} %");
+    }
+    // Members that started together once all compared with the same member at the same time.
+    let mean = many.idle.total(&[Comparisons]).messages / (FACTOR * FEW);
+    let busiest = many.idle.busiest(&[Comparisons]).messages;
+    assert!(busiest <= 4 * mean, "{busiest} against {mean}");
+    assert!(many.news_s.is_some_and(|seconds| seconds <= 10), "{:?}", many.news_s);
+}
