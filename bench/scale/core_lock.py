@@ -19,10 +19,10 @@ LOCK_SECONDS, CPU_SECONDS = "holdfast_core_lock_held_seconds_total", "process_cp
 SAMPLES_PER_S = 499
 # The build has no frame pointers, so perf copies this much of the stack for each sample, and unwinds the copy.
 STACK_BYTES = 32_768
-# Every stack of a thread that serves requests ends in this function of Rust's standard library.
-OUTERMOST = "__rust_begin_short_backtrace"
-# With fewer complete stacks, too many samples under the lock could be missed.
-COMPLETE_SHARE_MIN = 0.8
+# The stack of a request is longer than that copy. It is unwound far enough once it shows code that never runs under the lock.
+ABOVE_THE_LOCK = ("__rust_begin_short_backtrace", "tokio::runtime::task::harness", "hyper::", "holdfast_api::", "holdfast_objects::")
+# With fewer such stacks, too many samples under the lock could be missed.
+UNWOUND_SHARE_MIN = 0.9
 
 
 def core_lock(options: Options) -> Iterator[Figure]:
@@ -59,23 +59,19 @@ def record(cluster: Cluster, seconds: int, file: Path) -> bool:
     return bool(shutil.which("perf")) and subprocess.run([*command, "--", "sleep", str(seconds)], capture_output=True).returncode == 0
 
 
-def stacks_in(file: Path) -> list[list[str]]:
-    """The functions of each sample, innermost first."""
+def stacks_in(file: Path) -> list[str]:
+    """The functions of each sample, one on each line."""
     command = ["perf", "script", f"--input={file}", "--fields=ip,sym", "--no-inline"]
     text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    return [sample.strip().splitlines() for sample in text.split("\n\n") if sample.strip()]
+    return [sample for sample in text.split("\n\n") if sample.strip()]
 
 
-def sampled_share(stacks: list[list[str]]) -> float | None:
+def sampled_share(stacks: list[str]) -> float | None:
     """None if perf could not unwind the stacks."""
-    complete = sum(calls(stack, OUTERMOST) for stack in stacks)
-    if not stacks or complete < COMPLETE_SHARE_MIN * len(stacks):
+    unwound = sum(any(name in stack for name in ABOVE_THE_LOCK) for stack in stacks)
+    if not stacks or unwound < UNWOUND_SHARE_MIN * len(stacks):
         return None
-    locked = sum(calls(stack, "::take_input") for stack in stacks)
+    locked = sum("::take_input" in stack for stack in stacks)
     # Earlier builds have no such function. They hold the lock throughout `feed`, except while they apply effects.
-    locked = locked or sum(calls(stack, "::feed") and not calls(stack, "::apply_effect") for stack in stacks)
+    locked = locked or sum("Inner>::feed" in stack and "::apply_effect" not in stack for stack in stacks)
     return locked / len(stacks) if locked else None
-
-
-def calls(stack: list[str], function: str) -> bool:
-    return any(frame.endswith(function) for frame in stack)
