@@ -2,11 +2,13 @@
 //! the REST API, are those of `holdfast_client::types`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::objects::{ClockEntry, SiblingJson};
+use holdfast_core::layout::Layout;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record;
@@ -32,19 +34,36 @@ impl<T: Serialize> IntoResponse for SortedJson<T> {
     }
 }
 
-/// Names of the members.
-pub(crate) struct NodeNames(BTreeMap<NodeId, String>);
+/// Names of the members. Every put and get of REST and gRPC needs a few of them.
+pub(crate) enum NodeNames {
+    /// On a node. Unlike a view of the cluster, the layout is shared, so its cost does not grow with the members.
+    OfLayout(Arc<Layout>),
+    /// On a gateway, which has no layout.
+    OfView(BTreeMap<NodeId, String>),
+}
 
 impl NodeNames {
     pub(crate) fn of(backend: &Backend) -> Self {
+        if let Some(node) = backend.server.node() {
+            return Self::OfLayout(node.layout());
+        }
         let members = backend.server.view().members;
-        Self(members.into_iter().map(|member| (member.id, member.name)).collect())
+        Self::OfView(members.into_iter().map(|member| (member.id, member.name)).collect())
+    }
+
+    /// Empty for a node that is no member.
+    pub(crate) fn name(&self, id: NodeId) -> String {
+        let name = match self {
+            Self::OfLayout(layout) => layout.member(id).map(|member| &member.name),
+            Self::OfView(names) => names.get(&id),
+        };
+        name.cloned().unwrap_or_default()
     }
 
     pub(crate) fn node(&self, id: NodeId) -> NodeJson {
         NodeJson {
             id: id.to_string(),
-            name: self.0.get(&id).cloned().unwrap_or_default(),
+            name: self.name(id),
         }
     }
 

@@ -1,7 +1,5 @@
 //! Converts the core's types into messages of `holdfast.v1`.
 
-use std::collections::BTreeMap;
-
 use holdfast_core::types::bucket::{Bucket, Conflict};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
@@ -13,19 +11,20 @@ use holdfast_objects::operations::ObjectRef;
 use holdfast_proto::v1;
 use prost_types::Timestamp;
 
+use crate::json;
+
 /// Names of the members by id.
-pub(super) struct NodeNames(BTreeMap<NodeId, String>);
+pub(super) struct NodeNames(json::NodeNames);
 
 impl NodeNames {
     pub(super) fn of(backend: &Backend) -> Self {
-        let members = backend.server.view().members;
-        Self(members.into_iter().map(|member| (member.id, member.name)).collect())
+        Self(json::NodeNames::of(backend))
     }
 
     pub(super) fn node(&self, id: NodeId) -> v1::Node {
         v1::Node {
             id: id.to_string(),
-            name: self.0.get(&id).cloned().unwrap_or_default(),
+            name: self.0.name(id),
         }
     }
 

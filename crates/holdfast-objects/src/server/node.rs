@@ -48,10 +48,11 @@ impl Server for NodeServer {
         let layout = node.layout();
         let owed: BTreeMap<NodeId, Owed> = node.hints().into_iter().map(|owed| (owed.home, owed)).collect();
         let seen: BTreeMap<NodeId, Seen> = node.members().into_iter().map(|seen| (seen.node, seen)).collect();
-        let all_addresses = node.addresses();
+        let all_addresses: BTreeMap<NodeId, _> = node.addresses().into_iter().map(|at| (at.node, at)).collect();
+        let up = node.members_up();
         let members = layout.members().iter().map(|member| {
             let seen = seen.get(&member.id);
-            let addresses = all_addresses.iter().find(|addresses| addresses.node == member.id);
+            let addresses = all_addresses.get(&member.id);
             let address = |pick: fn(&holdfast_node::runtime::MemberAddresses) -> &String| {
                 addresses.map(|addresses| pick(addresses).clone()).unwrap_or_default()
             };
@@ -63,7 +64,7 @@ impl Server for NodeServer {
                 s3: address(|addresses| &addresses.s3),
                 rest: address(|addresses| &addresses.rest),
                 capacity_bytes: member.capacity_bytes,
-                up: node.is_up(member.id),
+                up: up.contains(&member.id),
                 state: seen.map_or(MemberState::Unheard, |seen| seen.state),
                 since_ms: seen.map_or(0, |seen| seen.since_ms),
                 maintenance: seen.is_some_and(|seen| seen.maintenance.is_some()),
@@ -96,8 +97,8 @@ impl Server for NodeServer {
     /// Without a majority of the members a node still takes writes, but other nodes can do more.
     fn ready(&self) -> Result<(), NotReady> {
         let node = &self.running;
-        let layout = node.layout();
-        let reached = layout.voters().filter(|voter| node.is_up(*voter)).count();
+        let (layout, up) = (node.layout(), node.members_up());
+        let reached = layout.voters().filter(|voter| up.contains(voter)).count();
         let members = layout.voters().count();
         if reached < members / 2 + 1 {
             return Err(NotReady::Minority { reached, members });

@@ -45,7 +45,7 @@ pub(super) async fn run(state: Arc<WatchState>) {
         let is_missing = now == MasterKeyState::Missing;
         let is_missed_widely = is_missing && node.is_some() && {
             let view = state.backend.server.view();
-            state.refresh_reports(&view).await;
+            state.refresh_old_reports(&view).await;
             !is_better_served_elsewhere(&state.master_keys(&view, None))
         };
         keyring.is_missed_widely.store(is_missed_widely, Ordering::Relaxed);

@@ -22,6 +22,9 @@ use crate::status::layout_change::named_buckets;
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
 /// must not decide how much work the members do.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
+/// number of members. So a node sends at most ten requests and ten reports a second for them.
+const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
 /// How long a reader waits for members that are up and do not answer.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 /// After a preview has asked for sizes, reports include the size of the store for this long.
@@ -46,6 +49,23 @@ impl WatchState {
         self.refresh_reports(&view).await;
         let health = self.health(&view);
         (view, health)
+    }
+
+    /// Like [`Self::current_health`], for readers that poll on every node.
+    pub(crate) async fn recent_health(&self) -> (ClusterView, HealthSummary) {
+        let view = self.backend.server.view();
+        self.refresh_old_reports(&view).await;
+        let health = self.health(&view);
+        (view, health)
+    }
+
+    /// Refreshes the reports unless they may be reused. Those that were just asked for may still be on their way.
+    pub(super) async fn refresh_old_reports(&self, view: &ClusterView) {
+        let reusable = ASK_AGAIN_AFTER..REUSED_PER_MEMBER * view.members.len() as u32;
+        let asked_at = self.reports().members.asked_at;
+        if !asked_at.is_some_and(|at| reusable.contains(&at.elapsed())) {
+            self.refresh_reports(view).await;
+        }
     }
 
     /// Asks the members for their reports, and waits a short time for those that are up.

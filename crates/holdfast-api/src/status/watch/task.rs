@@ -231,7 +231,7 @@ impl WatchTask {
     }
 
     fn publish_requests(&mut self) {
-        if !self.watchers.is_empty() {
+        if !self.watchers.is_empty() && self.has_turn_to_send_requests() {
             for few in self.own.chunks(REQUESTS_MAX) {
                 self.send_datagram(&WatchMessage::Requests(few.to_vec()));
             }
@@ -242,6 +242,14 @@ impl WatchTask {
             all.truncate(REQUESTS_PER_TICK);
             self.state.publish(frame("requests", &Value::Array(all)));
         }
+    }
+
+    /// A watcher shows only [`REQUESTS_PER_TICK`] requests, so about that many members send theirs in each tick.
+    fn has_turn_to_send_requests(&self) -> bool {
+        self.ring.as_ref().is_none_or(|ring| {
+            let index = ring.members.partition_point(|member| *member < self.node);
+            (index + self.ticks as usize).is_multiple_of(ring.members.len().div_ceil(REQUESTS_PER_TICK))
+        })
     }
 
     fn publish_stats(&mut self, now: Instant) {

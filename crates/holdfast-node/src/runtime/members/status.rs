@@ -1,6 +1,6 @@
 //! Membership as gossip sees it, and the status of this node for front ends and metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -88,6 +88,14 @@ impl RunningNode {
     pub fn members(&self) -> Vec<MemberView> {
         let now = self.inner.now();
         self.inner.lock_core().node.members(now)
+    }
+
+    /// The members for which [`Self::is_up`] holds. It locks the core once for all of them.
+    #[must_use]
+    pub fn members_up(&self) -> BTreeSet<NodeId> {
+        let node = &self.inner.lock_core().node;
+        let members = node.layout().members().iter().map(|member| member.id);
+        members.filter(|member| node.is_up(*member)).collect()
     }
 
     /// How far this node's clock is ahead of most members' clocks (negative: behind), in

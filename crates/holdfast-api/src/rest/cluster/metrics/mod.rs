@@ -45,7 +45,7 @@ const COUNTS_AT_ONCE: usize = 8;
     responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
 )]
 pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> Response {
-    let (view, health) = app.watch.state().current_health().await;
+    let (view, health) = app.watch.state().recent_health().await;
     let mut page = MetricsPage(metrics_page());
     page.labelled("holdfast_build_info", "Always 1.", "version", [(VERSION, 1)]);
     if let Some(certificate) = app.watch.state().certificate() {
