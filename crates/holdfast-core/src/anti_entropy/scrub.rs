@@ -32,7 +32,7 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::WantedBodies;
 
-/// Pause between two segments after a start, in milliseconds. It is short because nothing can be
+/// Pause between two steps after a start, in milliseconds. It is short because nothing can be
 /// compared until the whole disk has been read.
 const FIRST_PAUSE_MS: u64 = 3;
 
@@ -145,7 +145,7 @@ impl ScrubOp {
         let Some(space) = COMPARED_SPACES.get(at) else {
             return self.finish(step);
         };
-        if step.fingerprints_mut().read_next_segment(*space) {
+        if step.fingerprints_mut().read_next_segments(*space) {
             self.stage = Stage::Fingerprints(at + 1);
         }
         Progress::Until(step.now().after_ms(FIRST_PAUSE_MS))

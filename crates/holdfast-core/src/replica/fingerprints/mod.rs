@@ -26,6 +26,9 @@ use crate::wire::format::record::{bytes_digest, decode_row, row_digest};
 /// The keyspaces whose rows homes have in common.
 pub(crate) const COMPARED_SPACES: [Space; 3] = [Space::Rows, Space::Uploads, Space::Parts];
 
+/// The most segments that one step reads after a start. Each costs a seek.
+const SMALL_SEGMENTS_AT_ONCE: usize = 32;
+
 /// Fingerprints of all that homes have in common.
 pub(crate) struct FingerprintIndex {
     key: FingerprintKey,
@@ -152,24 +155,35 @@ impl Fingerprints<'_> {
 
     /// Reads the next rows of a keyspace that were not read in this run. Returns whether it reached
     /// the end.
-    pub(crate) fn read_next_segment(&mut self, space: Space) -> bool {
-        let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
-            return true;
-        };
-        // One damaged block can fail every scan that might touch it. The rows of the next partition
-        // are not behind it.
-        let to = after_partition_of(&from);
-        let read = self
-            .read_segment(space, &KeyRange::new(from.clone(), Vec::new()))
-            .or_else(|| self.read_segment(space, &KeyRange::new(from.clone(), to.clone())));
-        let Some(segments) = self.state.of(space) else {
-            return true;
-        };
-        match read {
-            Some(read) => segments.push_read(read.first.as_deref(), read.to, read.fingerprint),
-            None => segments.push_damaged(KeyRange::new(from, to)),
+    ///
+    /// Each bucket has a segment of its own in each of its partitions. The small ones of a partition are
+    /// read together, because the caller pauses after each call, and a disk may have thousands of them.
+    pub(crate) fn read_next_segments(&mut self, space: Space) -> bool {
+        let mut rows = 0;
+        for _ in 0..SMALL_SEGMENTS_AT_ONCE {
+            let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
+                return true;
+            };
+            // One damaged block can fail every scan that might touch it. The rows of the next partition
+            // are not behind it.
+            let to = after_partition_of(&from);
+            let read = self
+                .read_segment(space, &KeyRange::new(from.clone(), Vec::new()))
+                .or_else(|| self.read_segment(space, &KeyRange::new(from.clone(), to.clone())));
+            let Some(segments) = self.state.of(space) else {
+                return true;
+            };
+            rows += read.as_ref().map_or(0, |read| read.fingerprint.count);
+            match read {
+                Some(read) => segments.push_read(read.first.as_deref(), read.to, read.fingerprint),
+                None => segments.push_damaged(KeyRange::new(from, to.clone())),
+            }
+            let Some(next) = segments.read_to() else { return true };
+            if rows >= SEGMENT_ROWS as u64 || *next >= to {
+                break;
+            }
         }
-        segments.read_to().is_none()
+        false
     }
 
     /// Tries to read a damaged range again. Returns whether some of it can be read now.

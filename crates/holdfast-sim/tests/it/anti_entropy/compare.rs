@@ -3,6 +3,7 @@
 //! are too small to show the cost.
 
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::ids::{BucketId, ObjectKey};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
 use holdfast_core::wire::message::Message;
@@ -294,4 +295,24 @@ fn a_comparison_skips_the_rows_that_two_members_do_not_share() {
     cluster.join(holder, other);
     cluster.settle();
     assert_eq!(rows(&cluster, other, Space::Rows).len(), others.len() + 1);
+}
+
+/// After a start, a node once paused 3 ms for each bucket in each partition, however few rows that had.
+#[test]
+fn many_small_buckets_do_not_delay_the_first_comparison() {
+    let mut cluster = SmallCluster::new(3);
+    for number in 1..=400 {
+        let bucket = BucketId(number);
+        let put = put(
+            BucketSettings { id: bucket, ..spread() },
+            ObjectKey { bucket, ..key("k") },
+        );
+        assert!(matches!(cluster.ask_as(number.into(), 0, put), Answer::Put(_)));
+    }
+    cluster.settle();
+    cluster.restart(2);
+    assert!(!cluster.nodes[2].0.disk_health().is_read);
+    cluster.pass_ms(100);
+    assert!(cluster.nodes[2].0.disk_health().is_read);
+    assert_eq!(cluster.wrong_fingerprints(2), 0);
 }
