@@ -8,11 +8,12 @@ from typing import NamedTuple
 
 import compare
 
-from scale.figures import Figure, Skipped
+from scale.figures import Figure, Skipped, spread
 from scale.servers import MINIO_DRIVES, Options, free_ports
 
 ROUNDS = 3
-SECONDS = 2
+# The first get of a large body reads the disk and later ones the page cache, so its figure depends on this time.
+LARGE_SECONDS, SMALL_SECONDS = 4, 2
 # The generator finds what it reads only if the same run has put it.
 LARGE_STEPS, SMALL_STEPS = ("put-64m", "get-64m"), ("put-4k", "get-4k")
 
@@ -27,14 +28,14 @@ Rounds = list[dict[str, float]]
 
 
 @functools.cache
-def take_turns(options: Options, setups: tuple[Setup, ...], steps: tuple[str, ...]) -> list[Rounds]:
+def take_turns(options: Options, setups: tuple[Setup, ...], steps: tuple[str, ...], seconds: int) -> list[Rounds]:
     """Measures each setup on fresh servers. It is cached, because large gets and large puts come from the same turns."""
     results: list[tuple[Setup, Rounds]] = [(setup, []) for setup in setups]
     for number in range(1 if options.quick else ROUNDS):
         # The order alternates, so that a drift of the machine's speed favours no setup.
         for setup, rounds in reversed(results) if number % 2 else results:
             where = {"nodes": setup.nodes, "port_base": free_ports(setup.nodes)[0]}
-            turn = argparse.Namespace(bench=options.bench, minio=options.minio, step=steps, seconds=SECONDS, **where)
+            turn = argparse.Namespace(bench=options.bench, minio=options.minio, step=steps, seconds=seconds, **where)
             rounds.append(compare.measure(setup.program, turn))
     return [rounds for _, rounds in results]
 
@@ -42,15 +43,15 @@ def take_turns(options: Options, setups: tuple[Setup, ...], steps: tuple[str, ..
 def ratio(what: str, step: str, ours: Rounds, theirs: Rounds, bar: float | None, goal: float) -> Figure:
     ratios = [own[step] / other[step] for own, other in zip(ours, theirs, strict=True)]
     own, other = (statistics.median(figures[step] for figures in rounds) for rounds in (ours, theirs))
-    measured = f"{own:#.3g} and {other:#.3g} {'ms' if step in SMALL_STEPS else 's/GiB'}; rounds from {min(ratios):.2f} to {max(ratios):.2f}"
-    return Figure(what, statistics.median(ratios), measured, bar=bar, goal=goal)
+    measured = f"{own:#.3g} and {other:#.3g} {'ms' if step in SMALL_STEPS else 's/GiB'}"
+    return Figure(what, statistics.median(ratios), measured + spread(ratios), bar=bar, goal=goal)
 
 
 def large_bodies(options: Options) -> list[Rounds]:
     if not options.minio:
         raise Skipped("MinIO is not installed")
     setups = (Setup(options.binary, 3), Setup(options.minio, MINIO_DRIVES), Setup(options.binary, 6))
-    return take_turns(options, setups, LARGE_STEPS)
+    return take_turns(options, setups, LARGE_STEPS, LARGE_SECONDS)
 
 
 def large_gets(options: Options) -> Iterator[Figure]:
@@ -69,6 +70,6 @@ def small_objects(options: Options) -> Iterator[Figure]:
         raise Skipped("it needs --baseline FILE, a release build of commit 636796c")
     for nodes in (3, 6):
         setups = (Setup(options.binary, nodes), Setup(options.baseline, nodes))
-        ours, baseline = take_turns(options, setups, SMALL_STEPS)
+        ours, baseline = take_turns(options, setups, SMALL_STEPS, SMALL_SECONDS)
         for verb in ("put", "get"):
             yield ratio(f"CPU of a {verb} of 4 KiB ÷ the baseline, {nodes} nodes", f"{verb}-4k", ours, baseline, bar=0.85, goal=0.65)

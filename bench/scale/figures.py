@@ -36,6 +36,10 @@ class Figure:
         return f"{sign} {limit:g}{self.unit}: {'met' if is_met else missed}"
 
 
+def spread(ratios: list[float]) -> str:
+    return f"; rounds from {min(ratios):.2f} to {max(ratios):.2f}" if len(ratios) > 1 else ""
+
+
 def publish(rows: dict[str, list[str]], machine: str) -> None:
     """Rewrites the section. A benchmark without new rows keeps its old ones, if those are from the same machine."""
     above, _, notes = PAGE.read_text().partition(NEXT_HEADING)

@@ -3,7 +3,7 @@
 import statistics
 from collections.abc import Iterator
 
-from scale.figures import Figure
+from scale.figures import Figure, spread
 from scale.servers import Options, cpu_ms, holdfast, scratch
 
 BUCKETS = 1_000
@@ -14,19 +14,19 @@ CLIENTS = 36
 
 def many_buckets(options: Options) -> Iterator[Figure]:
     """The same keys lie once in one bucket and once in a bucket each. Gets of the two take turns on one cluster."""
-    spreads = [{"bucket": "one", "buckets": 1}, {"bucket": "many", "buckets": BUCKETS}]
+    placements = [{"bucket": "one", "buckets": 1}, {"bucket": "many", "buckets": BUCKETS}]
     costs: list[list[float]] = [[], []]
     with scratch() as data, holdfast(options, data, NODES) as cluster:
-        for spread in spreads:
+        for placement in placements:
             for step in ("create-buckets", "load", "get-4k"):
-                cluster.run(step, keys=BUCKETS, clients=CLIENTS, seconds=1, **spread)
+                cluster.run(step, keys=BUCKETS, clients=CLIENTS, seconds=1, **placement)
         for _ in range(1 if options.quick else 3):
-            for spread, cost in zip(spreads, costs, strict=True):
+            for placement, cost in zip(placements, costs, strict=True):
                 # A turn outlasts a lease of 2 s, so that it pays for renewals.
-                cost.append(cpu_ms(cluster.run("get-4k", keys=BUCKETS, clients=CLIENTS, seconds=3, **spread)))
+                cost.append(cpu_ms(cluster.run("get-4k", keys=BUCKETS, clients=CLIENTS, seconds=3, **placement)))
     one, many = costs
-    ratios = [spread / single for spread, single in zip(many, one, strict=True)]
-    measured = f"{statistics.median(many):.3f} and {statistics.median(one):.3f} ms; rounds from {min(ratios):.2f} to {max(ratios):.2f}"
+    ratios = [scattered / single for scattered, single in zip(many, one, strict=True)]
+    measured = f"{statistics.median(many):.3f} and {statistics.median(one):.3f} ms{spread(ratios)}"
     yield Figure(f"CPU of a get over {BUCKETS:,} buckets ÷ over one, {NODES} nodes", statistics.median(ratios), measured, bar=1.15, goal=1)
 
 
@@ -37,5 +37,5 @@ def bucket_changes(options: Options) -> Iterator[Figure]:
         with cluster.under_load("get-4k", keys=100, clients=3):
             for step, operation in (("put-tags", "PutBucketTagging"), ("put-cors", "PutBucketCors")):
                 done = cluster.run(step, clients=1, operations=20, seconds=1 if options.quick else 4)
-                measured = f"{done['operations']} changes, the slowest in {done['p999_ms']:,.0f} ms"
+                measured = f"the slowest of {done['operations']} took {done['p999_ms']:,.0f} ms"
                 yield Figure(f"median time of {operation}, 3 nodes", done["p50_ms"], measured, " ms", bar=200)
