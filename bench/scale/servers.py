@@ -41,6 +41,10 @@ class Servers:
     def __init__(self, options: Options, access: list[str]) -> None:
         self.generator = [options.bench, *access, "--idle-after=0"]
 
+    def use_first_endpoint(self) -> None:
+        others = [word for word in self.generator if word.startswith("--endpoint=")][1:]
+        self.generator = [word for word in self.generator if word not in others]
+
     def run(self, step: str, **flags: object) -> Step:
         """Runs a step of the load generator, which must have no errors. `small_bytes=1` stands for `--small-bytes=1`."""
         with tempfile.NamedTemporaryFile() as report:

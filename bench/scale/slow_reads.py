@@ -55,17 +55,23 @@ def measure(options: Options, start: Callable[[Path], AbstractContextManager[Ser
         with start(source) as servers:
             servers.run("load", clients=MANY_CLIENTS, **objects)
         with slow_disk.mounted(source, directory / "slow") as disk, start(disk.path) as servers:
+            # MinIO has one endpoint, too. Through three, even nodes that read one object at a time would triple their rate.
+            servers.use_first_endpoint()
+            # The first requests of a process are slow. They get objects that are not read again.
+            used = servers.run("get-once", clients=MANY_CLIENTS, operations=keys // 4, **objects)["operations"]
             if isinstance(servers, Cluster):
                 until(servers.can_compare)
                 time.sleep(IDLE_S)
             disk.drop_page_cache()
             disk.set_delay(READ_S)
-            one = servers.run("get-once", clients=1, operations=ONE_CLIENT_GETS, **objects)
             disk.take_reads()
             disk_cpu_s = disk.cpu_s()
-            many = servers.run("get-once", clients=MANY_CLIENTS, skip_keys=one["operations"], operations=keys // 2, seconds=5, **objects)
+            many = servers.run("get-once", clients=MANY_CLIENTS, skip_keys=used, operations=keys // 2, seconds=4, **objects)
             disk_cores = (disk.cpu_s() - disk_cpu_s) / many["seconds"]
             reads_per_get = sum(disk.take_reads().values()) / many["operations"]
+            # One client comes second. Its few gets would otherwise pay for loading the indexes, which would flatter the ratio.
+            disk.drop_page_cache()
+            one = servers.run("get-once", clients=1, skip_keys=used + many["operations"], operations=ONE_CLIENT_GETS, **objects)
             disk.set_delay(0)
     if reads_per_get < READS_PER_GET_MIN:
         raise RuntimeError(f"a get took only {reads_per_get:.2f} reads, so a cache held the objects")
