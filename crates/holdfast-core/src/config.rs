@@ -36,6 +36,9 @@ pub struct NodeConfig {
     /// How long garbage stays on disk for reads that are under way, in milliseconds. No promise
     /// depends on it.
     pub dead_wait_ms: u64,
+    /// Parts and tombstones that one collection takes through the gate, at least 1;
+    /// [`COLLECTION_PARTS_MAX`] except in tests.
+    pub collection_parts_max: usize,
     /// A record that knows of more lives than this forgets those that are over; [`LIVES_KEPT`]
     /// except in tests.
     pub lives_kept: usize,
@@ -56,6 +59,9 @@ pub struct NodeConfig {
 /// Default of [`NodeConfig::dead_wait_ms`].
 pub const DEAD_WAIT_MS: u64 = 3_600_000;
 
+/// Default of [`NodeConfig::collection_parts_max`]. A collection keeps eight bytes for each: 512 KiB.
+pub const COLLECTION_PARTS_MAX: usize = 65_536;
+
 /// Default of [`NodeConfig::message_life_ms`].
 pub const MESSAGE_LIFE_MS: u64 = 60_000;
 
@@ -73,6 +79,10 @@ pub const SCRUB_EVERY_MS: u64 = 30 * 24 * 3_600_000;
 /// [`NodeConfig::dead_wait_ms`]: once a day.
 const SWEEP_WAITS: u64 = 24;
 
+/// How long the gate takes, in message lives (rule G1): two for a message whose sender's clock is
+/// ahead, two for a receiver whose clock is behind, and one to spare.
+const GATE_LIVES: u64 = 5;
+
 /// Far longer than a vote takes on a slow disk.
 const VOTE_LIFE_MS: u64 = 10_000;
 
@@ -81,6 +91,11 @@ impl NodeConfig {
     /// a message life, so the wait after a lost disk covers it (rules C6, S2).
     pub(crate) fn vote_life_ms(&self) -> u64 {
         self.message_life_ms.min(VOTE_LIFE_MS)
+    }
+
+    /// How long garbage waits at the gate, in milliseconds.
+    pub(crate) const fn gate_ms(&self) -> u64 {
+        self.message_life_ms * GATE_LIVES
     }
 
     /// Time between two sweeps, in milliseconds.

@@ -18,7 +18,7 @@ pub(crate) const CHUNKS_AT_ONCE: usize = 64;
 
 /// Removes up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
 /// is told when they are gone.
-pub(crate) fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
+fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
     let layout = step.layout();
     let ids = ranges.iter().flat_map(|range| {
         (range.from..range.to).map(|index| ChunkId {
@@ -36,7 +36,7 @@ pub(crate) fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ran
     step.chunks_mut().remove(waiter, chunks);
 }
 
-/// Removes chunks for a member that collects garbage. It is answered when they are gone.
+/// Removes chunks for a node that collects garbage, which may be this one. It is answered when they are gone.
 pub(crate) fn serve_removal(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ranges: &[ChunkRange]) {
     let counts = ranges
         .iter()

@@ -2,21 +2,44 @@
 //! needs (rules D10, G1 to G3).
 //!
 //! The replica notes garbage as it writes (`replica/garbage`), and [`sweep`] finds what no
-//! note covers. [`collect`] deletes all of it, once every member agrees.
+//! note covers. A `pass` through the notes is cut into collections, and [`collect`] deletes the garbage
+//! of each, once every member agrees.
 
 pub(crate) mod collect;
+mod pass;
+mod requests;
 pub(crate) mod sweep;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::replica::garbage::GarbageIndex;
+use crate::config::NodeConfig;
+use crate::gc::pass::Pass;
+use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
+use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GarbageStats, GcBlocker};
 use crate::types::ids::{NodeId, UploadId};
 use crate::types::place::Place;
 use crate::wire::operation::{Layer, Operation};
+
+/// Pause after a pass that had to leave due garbage, in milliseconds.
+const RETRY_MS: u64 = 60_000;
+
+/// Passes during the time for which garbage waits for its readers. Each reads all notes, so this bounds
+/// how often one note is read, however long that time is.
+const PASSES_PER_WAIT: u64 = 6;
+
+/// Garbage is overdue this many gates after the pass that should have taken it. The last home of a key
+/// needs five.
+const OVERDUE_GATES: u64 = 10;
+
+/// Time from the beginning of one pass to that of the next, in milliseconds.
+fn pass_every_ms(config: &NodeConfig) -> u64 {
+    (config.dead_wait_ms / PASSES_PER_WAIT).max(config.message_life_ms)
+}
 
 pub(crate) struct GcLayer;
 
@@ -27,12 +50,12 @@ impl Layer for GcLayer {
 /// When this node collects garbage, and what blocks it.
 #[derive(Default)]
 pub(crate) struct GarbageCollection {
-    /// A collection is running.
-    is_collecting: bool,
-    /// When the next collection begins, in monotonic microseconds.
-    next_collection_us: u64,
-    /// Where the search for garbage continues: a long index is read in several steps.
-    scan_from: Vec<u8>,
+    /// The present or the last pass.
+    pass: Pass,
+    /// When the next pass begins, in monotonic microseconds.
+    next_pass_us: u64,
+    /// The time of the last input, in Unix milliseconds.
+    wall_ms: u64,
     /// When the next sweep begins, in monotonic microseconds. `None` while one is running, and
     /// before the first input.
     next_sweep_us: Option<u64>,
@@ -43,18 +66,20 @@ pub(crate) struct GarbageCollection {
     /// When an operator last asked to free space, in monotonic microseconds. A time of the wall
     /// clock could lie in the future once that clock is corrected, and cover later deletions.
     free_asked_us: Option<u64>,
-    /// The search may have passed some garbage before the operator asked.
-    must_scan_again: bool,
+    /// An operator has asked since the last pass began, so that pass may have left some garbage.
+    must_pass_again: bool,
 }
 
 impl GarbageCollection {
-    /// When the next collection is due, in monotonic microseconds. `None` while one is running, or
-    /// when there is no garbage.
+    /// When the next collection is due, in monotonic microseconds. `None` while it must wait for a running
+    /// one, or when there is no garbage.
     pub(crate) const fn next_collection_us(&self, garbage: &GarbageIndex) -> Option<u64> {
-        if garbage.is_empty() || self.is_collecting {
+        if self.pass.wants_collection() {
+            Some(self.pass.began_us)
+        } else if self.pass.is_running() || garbage.is_empty() {
             None
         } else {
-            Some(self.next_collection_us)
+            Some(self.next_pass_us)
         }
     }
 
@@ -63,21 +88,22 @@ impl GarbageCollection {
     }
 
     /// How much garbage there is, and what blocks its collection.
-    pub(crate) fn stats(&self, garbage: &GarbageIndex) -> GarbageStats {
+    pub(crate) fn stats(&self, config: &NodeConfig, garbage: &GarbageIndex) -> GarbageStats {
+        let late_ms = pass_every_ms(config).saturating_add(OVERDUE_GATES * config.gate_ms());
+        let overdue_after_ms = config.dead_wait_ms.saturating_add(late_ms);
         GarbageStats {
-            bodies: garbage.bodies(),
-            bytes: garbage.bytes(),
             held: self.blocked_by.filter(|_| !garbage.is_empty()),
+            ..garbage.stats(self.wall_ms.saturating_sub(overdue_after_ms))
         }
     }
 
-    /// Makes the bodies due that are garbage by now. Returns how many collections must pass the
-    /// gate until they are gone: a running one comes first.
+    /// Makes the bodies due that are garbage by now. Returns how many gates it takes until they are gone:
+    /// a running pass comes first.
     pub(crate) fn free_space(&mut self, now_us: u64) -> u64 {
         self.free_asked_us = Some(now_us);
-        self.must_scan_again = true;
-        self.next_collection_us = now_us;
-        1 + u64::from(self.is_collecting)
+        self.must_pass_again = true;
+        self.next_pass_us = now_us;
+        1 + u64::from(self.pass.is_running())
     }
 
     /// Whether a sweep begins now. The first input after a start plans the first sweep.
@@ -108,6 +134,51 @@ impl<'a> GcStep<'a> {
             spawned: Vec::new(),
             expired_uploads: Vec::new(),
         }
+    }
+
+    /// Returns the key at which a collection begins now, if one is due.
+    fn begin_collection(&mut self) -> Option<Vec<u8>> {
+        let now = self.now();
+        self.gc.wall_ms = now.wall_ms;
+        let due_us = self.gc.next_collection_us(self.garbage().index())?;
+        if due_us > now.mono_us {
+            return None;
+        }
+        if !self.gc.pass.is_running() {
+            self.gc.pass = Pass::new(now.mono_us);
+            self.gc.must_pass_again = false;
+        }
+        self.gc.pass.collections += 1;
+        self.gc.pass.next_from.take()
+    }
+
+    /// Plans the next pass if this was the last collection of the present one.
+    fn end_collection(&mut self) {
+        let (now, config) = (self.now(), self.config());
+        let gc = &mut *self.gc;
+        gc.pass.collections -= 1;
+        if gc.pass.is_running() {
+            return;
+        }
+        gc.blocked_by = gc.pass.blocked_by;
+        gc.next_pass_us = if gc.must_pass_again {
+            now.mono_us
+        } else if gc.pass.must_retry {
+            now.after_ms(RETRY_MS.min(config.gate_ms()))
+        } else {
+            let every_us = pass_every_ms(config).saturating_mul(1_000);
+            gc.pass.began_us.saturating_add(every_us).max(now.mono_us)
+        };
+    }
+
+    /// A member keeps some garbage from being collected. All collections of a pass may find that, so the
+    /// event is told only for the first.
+    fn report_blocked(&mut self, by: NodeId, why: GcBlocker) {
+        if self.gc.pass.blocked_by.replace((by, why)).is_none() {
+            self.tell(ClusterEvent::GateHeld { by, why });
+        }
+        self.gc.blocked_by = Some((by, why));
+        self.gc.pass.must_retry = true;
     }
 }
 

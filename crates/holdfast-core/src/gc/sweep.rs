@@ -2,44 +2,43 @@
 //! never completed, to writes that failed, or to siblings that only stand-ins ever held.
 //!
 //! Each node walks the headers of its chunks, and asks the homes about every chunk whose commit
-//! deadline has passed. A sweep deletes nothing: it notes such chunks as garbage, and `collect.rs`
+//! deadline has passed. A sweep deletes nothing: it notes such chunks as garbage, and a collection
 //! deletes them after the gate. Chunks that cannot be asked about now are met again the next day.
 //! The sweep also aborts uploads that were not completed in time, so that their parts become
 //! garbage.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::gc::collect::requests::homes_to_ask;
+use crate::gc::requests::{GcRequests, homes_to_ask};
 use crate::gc::{GcLayer, GcStep};
 use crate::replica::garbage::PartSeen;
 use crate::replica::parts::Parts;
-use crate::replica::serve::garbage::answer_gc_request;
-use crate::replica::step::{About, Step};
+use crate::replica::step::Step;
 use crate::types::bucket::{Bucket, BucketSettings};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::wire::message::{Message, OpId};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, Progress};
 
 /// Headers read in one step.
-const HEADERS_AT_ONCE: usize = 64;
+const HEADERS_AT_ONCE: usize = 128;
 
-/// Homes are asked once this many parts have been found: a key may be a kilobyte long.
-const ASK_FROM_PARTS: usize = 64;
+/// Homes are asked once this many parts have been found.
+const ASK_FROM_PARTS: usize = 128;
 
 /// Uploads checked in one step. Each of them may have to be aborted.
 const UPLOADS_AT_ONCE: usize = 8;
 
-/// Pause between two steps, in milliseconds. For a million chunks they add up to some minutes.
+/// Pause between two steps, in milliseconds. For a million chunks they add up to 80 s.
 const STEP_MS: u64 = 10;
 
 /// An unanswered request is repeated this often. Then its parts wait for the next sweep.
-const ATTEMPTS_MAX: u32 = 5;
+const RESENDS_MAX: u32 = 5;
 
 /// Has coordinators abort uploads whose deadline has passed. Returns where to continue, if there
 /// are more to check.
@@ -55,7 +54,6 @@ fn abort_expired(step: &mut GcStep<'_>, from: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(crate) struct SweepOp {
-    id: OpId,
     partition: u16,
     after: Option<ChunkId>,
     /// Where the walk over uploads continues, which follows that over chunks. `None` when it is
@@ -63,9 +61,11 @@ pub(crate) struct SweepOp {
     uploads_from: Option<Vec<u8>>,
     /// Parts whose deadline has passed, and how much of each was found.
     parts: BTreeMap<(Place, PartId), PartSeen>,
-    /// Requests about these parts still to be answered. The first one has been sent.
-    requests: VecDeque<(NodeId, Vec<(Place, PartId)>)>,
-    attempts: u32,
+    /// Requests to the homes about these parts.
+    requests: GcRequests,
+    /// All homes have answered, and none names the parts that are left.
+    are_parts_unreferenced: bool,
+    wake_us: u64,
     /// Ids of deleted buckets whose names are in use again. Computed when the first unknown bucket
     /// is met.
     past_buckets: Option<BTreeMap<BucketId, Arc<Bucket>>>,
@@ -78,13 +78,13 @@ impl SweepOp {
             return;
         }
         let op = Self {
-            id: step.new_op(),
             partition: 0,
             after: None,
             uploads_from: Some(Vec::new()),
             parts: BTreeMap::new(),
-            requests: VecDeque::new(),
-            attempts: 0,
+            requests: GcRequests::new(step, RESENDS_MAX),
+            are_parts_unreferenced: false,
+            wake_us: 0,
             past_buckets: None,
         };
         step.spawned.push(Box::new(op));
@@ -158,58 +158,31 @@ impl SweepOp {
     }
 
     fn begin_asking(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let mut requests: BTreeMap<NodeId, Vec<(Place, PartId)>> = BTreeMap::new();
-        for (place, part) in self.parts.keys() {
-            for home in homes_to_ask(step, place) {
-                requests.entry(home).or_default().push((place.clone(), *part));
-            }
-        }
-        self.requests = requests.into_iter().collect();
-        self.ask(step)
+        let names = self.parts.keys().flat_map(|name| {
+            let homes = homes_to_ask(step, &name.0);
+            homes.into_iter().map(|home| (home, name.clone()))
+        });
+        self.requests.queue_names(names, GcRequest::Named);
+        self.advance(step)
     }
 
-    fn ask(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.id = step.new_op();
-        self.attempts = 0;
-        while let Some((node, parts)) = self.requests.front() {
-            if *node != step.me() {
-                return if step.is_up(*node) {
-                    self.send(step)
-                } else {
-                    self.skip_batch(step)
-                };
+    /// Waits for the homes, or goes on in a later step once all have answered.
+    fn advance(&mut self, step: &mut GcStep<'_>) -> Progress {
+        match self.requests.advance(step) {
+            Ok(Some(progress)) => progress,
+            Ok(None) => {
+                self.are_parts_unreferenced = true;
+                Progress::Until(step.now().mono_us)
             }
-            match answer_gc_request(step.replica_mut(), &GcRequest::Named(parts.clone())) {
-                Ok((GcReply::Named(named), _)) => self.keep_referenced(&named),
-                _ => return self.skip_batch(step),
-            }
-            self.requests.pop_front();
-        }
-        self.note_unreferenced(step)
-    }
-
-    fn send(&self, step: &mut GcStep<'_>) -> Progress {
-        let Some((node, parts)) = self.requests.front().cloned() else {
-            return Progress::Until(step.now().after_ms(STEP_MS));
-        };
-        let ask = GcRequest::Named(parts);
-        step.send(node, Message::GcRequest { op: self.id, ask }, About::default());
-        Progress::Until(step.now().after_ms(RESEND_MS))
-    }
-
-    /// Drops parts that a home still names.
-    fn keep_referenced(&mut self, named: &[PartId]) {
-        if !named.is_empty() {
-            self.parts.retain(|(_, part), _| !named.contains(part));
+            Err(_) => self.skip_batch(step),
         }
     }
 
     /// A home cannot answer, so these parts wait for the next sweep.
     fn skip_batch(&mut self, step: &mut GcStep<'_>) -> Progress {
         self.parts.clear();
-        self.requests.clear();
-        self.id = step.new_op();
-        self.walk(step)
+        self.requests.cancel(step);
+        Progress::Until(step.now().mono_us)
     }
 
     /// Notes the parts that no home names as garbage. A collection asks once more before it deletes
@@ -219,13 +192,21 @@ impl SweepOp {
         if !step.is_planted(Planted::AbandonedKept) {
             step.garbage_mut().note_abandoned(parts);
         }
-        self.walk(step)
+        Progress::Until(step.now().mono_us)
+    }
+
+    /// Remembers the time, so that an event that changes nothing can keep it.
+    const fn keep(&mut self, progress: Progress) -> Progress {
+        if let Progress::Until(wake_us) = progress {
+            self.wake_us = wake_us;
+        }
+        progress
     }
 }
 
 impl Operation<GcLayer> for SweepOp {
     fn id(&self) -> OpId {
-        self.id
+        self.requests.id()
     }
 
     fn is_background(&self) -> bool {
@@ -233,38 +214,43 @@ impl Operation<GcLayer> for SweepOp {
     }
 
     fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.walk(step)
+        self.timer(step)
     }
 
     fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
-        match (message, self.requests.front()) {
-            (Message::GcReply { result, .. }, Some((asked, _))) if *asked == from => match result {
-                Ok(GcReply::Named(named)) => {
-                    self.keep_referenced(&named);
-                    self.requests.pop_front();
-                    self.ask(step)
-                }
-                _ => self.skip_batch(step),
-            },
-            _ => Progress::Until(step.now().after_ms(RESEND_MS)),
+        if self.requests.take_answered(from).is_none() {
+            return Progress::Until(self.wake_us);
         }
+        let progress = match message {
+            Message::GcReply {
+                result: Ok(GcReply::Named(named)),
+                ..
+            } => {
+                let named = BTreeSet::from_iter(named);
+                self.parts.retain(|(_, part), _| !named.contains(part));
+                self.advance(step)
+            }
+            _ => self.skip_batch(step),
+        };
+        self.keep(progress)
     }
 
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let Some((node, _)) = self.requests.front() else {
-            return self.walk(step);
+        let progress = if self.requests.is_waiting() {
+            self.requests.timer(step).unwrap_or_else(|_| self.skip_batch(step))
+        } else if core::mem::take(&mut self.are_parts_unreferenced) {
+            self.note_unreferenced(step)
+        } else {
+            self.walk(step)
         };
-        if !step.is_up(*node) || self.attempts >= ATTEMPTS_MAX {
-            return self.skip_batch(step);
-        }
-        self.attempts += 1;
-        self.send(step)
+        self.keep(progress)
     }
 
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
-        if self.requests.front().is_some_and(|(asked, _)| *asked == node) {
-            return self.skip_batch(step);
+        if !self.requests.awaits(node) {
+            return Progress::Until(self.wake_us);
         }
-        Progress::Until(step.now().after_ms(STEP_MS))
+        let progress = self.skip_batch(step);
+        self.keep(progress)
     }
 }

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use proptest::prelude::{ProptestConfig, any, proptest};
 use std::sync::OnceLock;
 
-use crate::config::{COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig, SCRUB_EVERY_MS};
+use crate::config::{
+    COLLECTION_PARTS_MAX, COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig, SCRUB_EVERY_MS,
+};
 use crate::gossip::{Gossip, PERIOD_US, PeerVerdict};
 use crate::layout::{Layout, Member};
 use crate::types::announcement::Announcement;
@@ -128,6 +130,7 @@ impl Cluster {
             kernel: [0; 16],
             message_life_ms: MESSAGE_LIFE_MS,
             dead_wait_ms: DEAD_WAIT_MS,
+            collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_MS,

@@ -23,7 +23,6 @@ use crate::anti_entropy::repair_all::RepairAllOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::config::NodeConfig;
 use crate::coordinators::{CoordinatorStep, Coordinators};
-use crate::gc::collect::GATE_LIVES;
 use crate::gc::{GarbageCollection, GcStep};
 use crate::layout::LayoutChange;
 use crate::layout_change::{ChooseOp, LayoutStep, LayoutWork};
@@ -147,7 +146,7 @@ impl Node {
     /// their readers. They still pass the gate (rule G1). The collection begins with the next input.
     /// Returns about how long it takes if no member blocks it, in milliseconds.
     pub fn free_space(&mut self, now: Now) -> u64 {
-        self.gc.free_space(now.mono_us) * GATE_LIVES * self.config.message_life_ms
+        self.gc.free_space(now.mono_us) * self.config.gate_ms()
     }
 }
 

@@ -210,8 +210,10 @@ impl Turn<'_> {
                 self.run(op, OperationEvent::Start);
             } else if let Some(id) = self.step.io_mut().own_synced.pop() {
                 self.wake(id, OperationEvent::OwnSynced);
-            } else if let Some(reply @ (Message::RoundReply { op, .. } | Message::LayoutReply { op, .. })) =
-                self.step.io_mut().own_replies.pop()
+            } else if let Some(
+                reply
+                @ (Message::RoundReply { op, .. } | Message::LayoutReply { op, .. } | Message::GcReply { op, .. }),
+            ) = self.step.io_mut().own_replies.pop()
             {
                 self.wake(op, OperationEvent::Reply(self.step.me(), reply));
             } else {

@@ -11,7 +11,6 @@ use crate::registry::Registry;
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::counts::count_orphans;
-use crate::replica::serve::garbage::freeable_bytes;
 use crate::types::garbage::GarbageStats;
 use crate::types::ids::{ActorId, BucketId};
 use crate::types::member::facts::Trust;
@@ -152,20 +151,7 @@ impl Node {
     /// Garbage that this node has noted, and the member that keeps it from being collected.
     #[must_use]
     pub fn garbage(&self) -> GarbageStats {
-        self.gc.stats(self.replica.garbage())
-    }
-
-    /// The bytes that the noted garbage frees, for one copy. Unlike [`Self::garbage`], this reads the notes.
-    pub fn freeable_bytes(&mut self, clock: Now, storage: &mut dyn Storage) -> u64 {
-        let (membership, replica) = (&mut self.membership, &mut self.replica);
-        freeable_bytes(&ReplicaStep::new(
-            clock,
-            &self.config,
-            membership,
-            replica,
-            storage,
-            &mut Vec::new(),
-        ))
+        self.gc.stats(&self.config, self.replica.garbage())
     }
 
     /// Whether this node may answer for what its disk holds (rules S1, S2).

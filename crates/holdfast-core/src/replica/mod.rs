@@ -31,7 +31,7 @@ pub(crate) mod hints;
 pub(crate) mod layouts;
 pub(crate) mod parts;
 pub(crate) mod rows;
-mod scan_skipping_corruption;
+pub(crate) mod scan_skipping_corruption;
 pub(crate) mod serve;
 pub(crate) mod step;
 
@@ -44,7 +44,7 @@ use crate::replica::buckets::RegistryCache;
 use crate::replica::chunks::ChunkWork;
 use crate::replica::disk::{DiskState, identify};
 use crate::replica::fingerprints::FingerprintIndex;
-use crate::replica::garbage::GarbageIndex;
+use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::LayoutState;
 use crate::replica::parts::ReplicaStep;

@@ -36,7 +36,7 @@ pub(crate) struct Io<'a> {
     pub(crate) spawned: Vec<Box<dyn Operation<ReplicaLayer>>>,
     /// Operations whose own copy was on disk already when they asked.
     pub(crate) own_synced: Vec<OpId>,
-    /// What this node, as a home, has answered to its own rounds.
+    /// What this node has answered to its own requests, such as those of its rounds.
     pub(crate) own_replies: Vec<Message>,
     pub(crate) follow_ups: FollowUps,
 }

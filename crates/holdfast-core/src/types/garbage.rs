@@ -12,6 +12,10 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::{ActorId, Life, NodeId, PartId, Partition, UploadId};
 use crate::types::place::Place;
 
+/// The number that the parts of a completed upload have in their note. Most of them live on in the object,
+/// so their bytes count as garbage only in the note that the object leaves.
+pub(crate) const PART_OF_OBJECT: u16 = 0;
+
 /// A row of [`crate::types::storage::Space::Dead`]: a body that a sibling or a closed upload left behind
 /// on this home.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,11 +101,17 @@ pub struct HintsHeld {
 /// Garbage that waits to be collected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GarbageStats {
-    /// Bodies noted by this node. Each home of a key notes its own.
+    /// Bodies and tombstones noted by this node. Each home of a key notes its own.
     pub bodies: u64,
     /// Bytes of the bodies, not counted once per copy.
     pub bytes: u64,
-    /// The member that keeps them from being collected, and why.
+    /// Those of the notes that would be gone by now if garbage collection kept up.
+    pub overdue_bodies: u64,
+    /// Notes that were removed since the start, whichever home collected their garbage.
+    pub freed_bodies: u64,
+    /// Their bytes.
+    pub freed_bytes: u64,
+    /// The member that keeps garbage from being collected, and why.
     pub held: Option<(NodeId, GcBlocker)>,
 }
 
@@ -124,8 +134,10 @@ pub enum GcBlocker {
 }
 
 impl GarbageBody {
+    /// The bytes that collecting it is expected to free.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.manifest.parts.iter().map(|part| part.size).sum()
+        let dead = self.manifest.parts.iter().filter(|part| part.number != PART_OF_OBJECT);
+        dead.map(|part| part.size).sum()
     }
 }

@@ -208,6 +208,10 @@ pub enum Planted {
     EndedLifeKept,
     /// G3: a home cannot remove a closed upload whose row was damaged after it had confirmed it.
     DamagedUploadNotErased,
+    /// G1: a collection leaves the gate when it opens for the first collection of the pass.
+    GateOfEarlierCollection,
+    /// G1: after the gate, a collection takes whatever its notes stand for by then.
+    UnconfirmedPassesGate,
 }
 
 impl Planted {

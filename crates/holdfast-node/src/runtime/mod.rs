@@ -45,7 +45,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::chord::lookup::LookupResult;
-use holdfast_core::config::{LIVES_KEPT, NodeConfig};
+use holdfast_core::config::{COLLECTION_PARTS_MAX, LIVES_KEPT, NodeConfig};
 use holdfast_core::layout::Layout;
 use holdfast_core::node::{Load, Node, stored_layout};
 use holdfast_core::registry::Registry;
@@ -161,6 +161,7 @@ impl RunningNode {
             kernel: shutdown::kernel_id(&engine),
             message_life_ms: config.gc.message_life_ms,
             dead_wait_ms: config.gc.dead_wait_ms,
+            collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             fingerprint_key: FingerprintKey(config.identity.secret.derive("fingerprints")),
             compare_every_ms: config.repair_intervals.compare_every_ms,
@@ -304,10 +305,7 @@ impl RunningNode {
     /// About how much space the deleted and overwritten objects take on this node. Blocks.
     #[must_use]
     pub fn freeable_bytes(&self) -> u64 {
-        let noted = {
-            let Core { node, engine } = &mut *self.inner.lock_core();
-            node.freeable_bytes(self.inner.now(), engine)
-        };
+        let noted = self.garbage().bytes;
         // The homes of a key note all its chunks, also those on other members.
         noted.min(self.inner.chunks.gauge().stored_bytes().unwrap_or(u64::MAX))
     }

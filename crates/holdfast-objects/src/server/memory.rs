@@ -12,7 +12,9 @@ use futures_core::stream::BoxStream;
 use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
-use holdfast_core::config::{COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig, SCRUB_EVERY_MS};
+use holdfast_core::config::{
+    COLLECTION_PARTS_MAX, COMPARE_EVERY_MS, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig, SCRUB_EVERY_MS,
+};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::node::{HandoverStage, Input, MoveStats, Node, RoundStats};
 use holdfast_core::registry::Registry;
@@ -168,6 +170,7 @@ impl Core {
             kernel: [0; 16],
             message_life_ms: MESSAGE_LIFE_MS,
             dead_wait_ms: DEAD_WAIT_MS,
+            collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             fingerprint_key: FingerprintKey([2; 32]),
             compare_every_ms: COMPARE_EVERY_MS,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::config::{COMPARE_EVERY_MS, LIVES_KEPT, NodeConfig, SCRUB_EVERY_MS};
+use holdfast_core::config::{COLLECTION_PARTS_MAX, COMPARE_EVERY_MS, LIVES_KEPT, NodeConfig, SCRUB_EVERY_MS};
 use holdfast_core::layout::Layout;
 use holdfast_core::node::{Input, Node};
 use holdfast_core::types::fingerprint::FingerprintKey;
@@ -192,6 +192,7 @@ fn config(node: NodeId, layout: &Arc<Layout>) -> NodeConfig {
         kernel: [1; 16],
         message_life_ms: MESSAGE_LIFE_MS,
         dead_wait_ms: DEAD_WAIT_MS,
+        collection_parts_max: COLLECTION_PARTS_MAX,
         lives_kept: LIVES_KEPT,
         fingerprint_key: FingerprintKey([7; 32]),
         compare_every_ms: COMPARE_EVERY_MS,

@@ -139,8 +139,7 @@ impl World {
         clocks::check_begun(member, &heard, &others)
     }
 
-    /// Checks a removal against all disks, once: every member is asked to remove the same chunks,
-    /// one after another.
+    /// Checks a removal against all disks, once: every member is asked to remove the same chunks.
     fn check_removal(&mut self, monitor: &mut Monitor, chunks: Vec<(Partition, ChunkId)>) {
         if chunks.is_empty() || self.removed_last == chunks {
             return;

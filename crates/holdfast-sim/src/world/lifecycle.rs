@@ -17,6 +17,8 @@ const STILL_US_MAX: u64 = 2_000_000;
 
 /// How long garbage waits if the cluster collects it within the run, in milliseconds.
 const DEAD_WAIT_SHORT_MS: u64 = 2_000;
+/// Parts and tombstones in one collection. Few, so that several collections wait at the gate at once.
+const COLLECTION_PARTS_FEW: usize = 3;
 /// Lives that a record may name before old ones are forgotten. Few, so that a run gets there.
 pub(super) const LIVES_KEPT_FEW: usize = 4;
 
@@ -54,6 +56,7 @@ impl World {
             } else {
                 DEAD_WAIT_MS
             },
+            collection_parts_max: COLLECTION_PARTS_FEW,
             lives_kept: LIVES_KEPT_FEW,
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_SHORT_MS,

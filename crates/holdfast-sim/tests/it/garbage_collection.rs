@@ -4,17 +4,22 @@
 //! Seeds do not produce the necessary coincidences, so the tests make them. Each fault is also
 //! planted, to show that it would do harm.
 
+use std::ops::Range;
+
 use holdfast_core::config::LIVES_KEPT;
-use holdfast_core::types::ids::SYSTEM_BUCKET;
+use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::garbage::{GcBlocker, GcRequest};
+use holdfast_core::types::ids::{PartId, SYSTEM_BUCKET};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
 
 use crate::members::MINUTE_MS;
-use crate::one_key::{four_nodes_with_bucket, must_put, place, register_bucket, row_of, stored, value};
+use crate::one_key::{four_nodes_with_bucket, must_put, place, register_bucket, roles, row_of, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, chunked_value, key, put, settings};
+use crate::small_cluster::{SmallCluster, chunked_value, key, node_at, put, settings};
 
 /// Longer than the nodes need to remove a tombstone.
 const FORGOTTEN_MS: u64 = 100 * MINUTE_MS;
@@ -147,31 +152,153 @@ fn freeing_space_skips_the_hour_but_not_the_gate() {
     }
 }
 
-/// A collector found that a deleted object existed again, and removed its note after the gate. By
-/// then the object had been deleted again, and the new tombstone lost its note.
+fn deletion(name: &str) -> Put {
+    Put {
+        key: key(name),
+        value: PutValue::Deletion,
+        ..value("")
+    }
+}
+
+/// Lets time pass until a node is in the middle of a pass through its notes.
+fn await_pass(cluster: &mut SmallCluster, at: usize) {
+    // No collection is planned while the last one of a pass is running.
+    while cluster.nodes[at].0.next_collection_us().is_some() {
+        assert!(cluster.passed_ms() < 10 * MINUTE_MS, "never collected");
+        cluster.pass_ms(1_000);
+    }
+}
+
+const fn gc_request(message: &Message) -> Option<&GcRequest> {
+    match message {
+        Message::GcRequest { ask, .. } => Some(ask),
+        _ => None,
+    }
+}
+
+/// A collector found that a deleted object existed again, and removed its note once the homes had
+/// answered. By then the object had been deleted again, and the new tombstone lost its note.
 #[test]
-fn a_tombstone_that_is_written_during_the_gate_keeps_its_note() {
+fn a_tombstone_that_is_written_during_a_collection_keeps_its_note() {
     holds_only_without(
         Planted::NewTombstoneCrossedOff,
         four_nodes_with_bucket,
         |cluster, [a, ..]| {
-            let deletion = || Put {
-                value: PutValue::Deletion,
-                ..value("")
-            };
-            must_put(cluster, 1, a, deletion());
-            must_put(cluster, 2, a, value("again"));
-            cluster.pass_ms(MINUTE_MS / 2);
-            // No collection is planned while one is running.
-            while cluster.nodes[a].0.next_collection_us().is_some() {
-                assert!(cluster.passed_ms() < 10 * MINUTE_MS, "never collected");
-                cluster.pass_ms(5_000);
-            }
-            must_put(cluster, 3, a, deletion());
+            must_put(cluster, 1, a, object_of_parts("k", 0..1));
+            must_put(cluster, 2, a, deletion("k"));
+            must_put(cluster, 3, a, value("again"));
+            cluster.loses = |_, _, message| matches!(gc_request(message), Some(GcRequest::Named(_)));
+            await_pass(cluster, a);
+            cluster.pass_ms(2_000);
+            must_put(cluster, 4, a, deletion("k"));
+            cluster.loses = |_, _, _| false;
             cluster.pass_ms(6 * MINUTE_MS);
             row_of(cluster, a, Space::Dead, &place("k")).is_some()
         },
     );
+}
+
+/// Each collection takes one tombstone, and its gate takes 25 s. Messages expire after 10 s.
+fn with_small_collections(planted: Option<Planted>) -> (SmallCluster, [usize; 4]) {
+    let mut cluster = SmallCluster::configured(4, planted, |config| {
+        config.message_life_ms = 5_000;
+        config.dead_wait_ms = 5_000;
+        config.collection_parts_max = 1;
+    });
+    cluster.loses_comparisons = true;
+    register_bucket(&mut cluster, "bucket", settings(2));
+    (cluster, roles())
+}
+
+/// Writes and deletes `k` shortly before the first gate opens, and delivers a duplicate of the write to
+/// `b` shortly after. Returns whether `k` stays deleted there.
+fn outlasts_a_late_write(cluster: &mut SmallCluster, [a, b, ..]: [usize; 4]) -> bool {
+    await_pass(cluster, a);
+    cluster.pass_ms(21_000);
+    cluster.hold(a, b);
+    must_put(cluster, 10, a, value("late"));
+    let late = cluster.copy_held(a, b);
+    cluster.release(a, b);
+    must_put(cluster, 11, a, deletion("k"));
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(7_000);
+    assert!(stored(cluster, b, "first").is_none(), "the first gate has opened");
+    cluster.deliver(b, late);
+    stored(cluster, b, "k").is_none_or(|record| record.is_tombstone())
+}
+
+/// The homes answer the second collection late, so the third begins when the first has nearly passed
+/// its gate.
+#[test]
+fn each_collection_waits_for_its_own_gate() {
+    holds_only_without(
+        Planted::GateOfEarlierCollection,
+        with_small_collections,
+        |cluster, roles| {
+            for (id, name) in (1..).zip(["first", "held up", "k"]) {
+                must_put(cluster, id, roles[0], deletion(name));
+            }
+            cluster.loses = |_, _, message| matches!(gc_request(message), Some(GcRequest::Tombstones(asked)) if asked[0].place.key == "held up");
+            outlasts_a_late_write(cluster, roles)
+        },
+    );
+}
+
+/// The new tombstone has the note of the old one, which the collection reads again after its gate.
+#[test]
+fn a_tombstone_that_is_written_during_the_gate_waits_for_another() {
+    holds_only_without(
+        Planted::UnconfirmedPassesGate,
+        with_small_collections,
+        |cluster, roles| {
+            for (id, name) in (1..).zip(["first", "k"]) {
+                must_put(cluster, id, roles[0], deletion(name));
+            }
+            outlasts_a_late_write(cluster, roles)
+        },
+    );
+}
+
+/// More notes than a start counts, and more collections than may run at once.
+#[test]
+fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
+    const NOTES: u64 = 4_500;
+    let mut cluster = SmallCluster::configured(4, None, |config| {
+        config.message_life_ms = 5_000;
+        config.dead_wait_ms = 5_000;
+        config.collection_parts_max = 20;
+    });
+    register_bucket(&mut cluster, "bucket", settings(2));
+    let [a, b, c, absent] = roles();
+    cluster.isolate(absent);
+    for id in 0..NOTES {
+        must_put(&mut cluster, u128::from(1_000 + id), a, deletion(&id.to_string()));
+    }
+    let counts = |cluster: &SmallCluster| {
+        let garbage = cluster.nodes[a].0.garbage();
+        (garbage.bodies, garbage.overdue_bodies, garbage.freed_bodies)
+    };
+    assert_eq!(counts(&cluster), (NOTES, 0, 0));
+    cluster.restart(a);
+    cluster.part(a, absent);
+    assert!(counts(&cluster).0 < NOTES, "the start does not read all notes");
+    cluster.pass_ms(10 * MINUTE_MS);
+    assert_eq!(counts(&cluster), (NOTES, NOTES, 0));
+    assert_eq!(
+        cluster.nodes[a].0.garbage().held,
+        Some((node_at(absent), GcBlocker::Away))
+    );
+
+    cluster.restart(absent);
+    let (back_ms, mut operations_max) = (cluster.passed_ms(), 0);
+    while counts(&cluster).0 > 0 {
+        assert!(cluster.passed_ms() < back_ms + 3 * MINUTE_MS, "{:?}", counts(&cluster));
+        cluster.pass_ms(1_000);
+        let operations = [a, b, c].map(|home| cluster.nodes[home].0.operations());
+        operations_max = operations.into_iter().fold(operations_max, usize::max);
+    }
+    assert!((128..140).contains(&operations_max), "{operations_max} at once");
+    assert_eq!(counts(&cluster), (0, 0, NOTES));
 }
 
 /// Power failed before a home had synced the first write of a new life, which the other homes
@@ -203,4 +330,56 @@ fn a_life_that_a_power_cut_has_ended_is_forgotten() {
         cluster.pass_ms(15 * MINUTE_MS);
         lives(cluster) <= LIVES_KEPT
     });
+}
+
+/// A node ran one collection at a time, of 20,000 parts, so it freed 67 parts a second whatever
+/// its clients did.
+#[test]
+fn the_backlog_stays_bounded_while_clients_overwrite_500_parts_a_second() {
+    const PARTS_PER_OBJECT: u64 = 50;
+    const PARTS_PER_MINUTE: u64 = 500 * 60;
+    // A part waits a minute for its readers, up to one gate for the next pass, and then for its own gate.
+    const BACKLOG_MAX: u64 = 12 * PARTS_PER_MINUTE;
+    let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+    let (began_ms, mut written) = (cluster.passed_ms(), 0);
+    while written < 20 * PARTS_PER_MINUTE {
+        while written * MINUTE_MS <= (cluster.passed_ms() - began_ms) * PARTS_PER_MINUTE {
+            let name = format!("object {}", written / PARTS_PER_OBJECT % 100);
+            let object = object_of_parts(&name, written..written + PARTS_PER_OBJECT);
+            must_put(&mut cluster, u128::from(1_000 + written), a, object);
+            written += PARTS_PER_OBJECT;
+        }
+        cluster.pass_ms(2_000);
+        for home in [a, b, c] {
+            let backlog = cluster.nodes[home].0.garbage().bytes;
+            assert!(backlog <= BACKLOG_MAX, "{backlog} of {written} parts wait");
+        }
+    }
+    assert!(cluster.nodes[a].0.garbage().bytes > 0);
+    cluster.pass_ms(12 * MINUTE_MS);
+    assert_eq!([a, b, c].map(|home| cluster.nodes[home].0.garbage().bodies), [0; 3]);
+}
+
+/// An object whose parts have these ids and one byte each, so that bytes of garbage count parts.
+fn object_of_parts(name: &str, ids: Range<u64>) -> Put {
+    let parts = ids.zip(1..).map(|(id, number)| ManifestPart {
+        id: PartId(id.into()),
+        number,
+        size: 1,
+        chunk_bytes: 1,
+        checksums: Vec::new(),
+    });
+    let body = StoredBody::Chunked {
+        manifest: Manifest { parts: parts.collect() },
+        commit_deadline_ms: u64::MAX,
+    };
+    Put {
+        key: key(name),
+        value: PutValue::Object {
+            etag: name.into(),
+            headers: Vec::new(),
+            body,
+        },
+        ..value("")
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::config::{DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
+use holdfast_core::config::{COLLECTION_PARTS_MAX, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::node::{EndCause, Input, Node};
 use holdfast_core::types::bucket::BucketSettings;
@@ -343,11 +343,6 @@ impl SmallCluster {
         self.nodes[at].0.free_space(self.now);
     }
 
-    pub(crate) fn freeable_bytes(&mut self, at: usize) -> u64 {
-        let (node, store) = &mut self.nodes[at];
-        node.freeable_bytes(self.now, store)
-    }
-
     /// A node notices that it cannot reach another.
     pub(crate) fn lose(&mut self, at: usize, other: usize) {
         self.feed(at, Input::PeerDown(node_at(other)));
@@ -424,6 +419,7 @@ impl SmallCluster {
             planted: self.fault,
             message_life_ms: MESSAGE_LIFE_MS,
             dead_wait_ms: DEAD_WAIT_MS,
+            collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_MS,

@@ -1,514 +1,450 @@
-//! Garbage collection: deletes the chunks of overwritten, deleted and abandoned bodies once no
-//! member needs them (rules D10, G1). Tombstones go the same way (rule G3): records of deletions,
-//! rows of closed uploads, and lives that are over.
+//! A collection: deletes the chunks of overwritten, deleted and abandoned bodies once no member needs
+//! them (rules D10, G1). Tombstones go the same way (rule G3): records of deletions, rows of closed
+//! uploads, and lives that are over.
 //!
 //! Each home of a key collects the garbage that it has noted. The first home of the preference list
 //! begins, and tells the other homes what it has deleted, so they usually find nothing left to do.
-//! A node runs one collection at a time, of many bodies, in this order:
+//! A collection covers a range of this node's notes:
 //!
-//! 1. Ask every home of each key which parts its siblings and open uploads still name. Those parts
-//!    stay; a home that drops such a sibling later notes its body again.
+//! 1. Read the due notes, a batch at a time, and ask every home of each key which parts its siblings and
+//!    open uploads still name. Those parts stay; a home that drops such a sibling later notes its body
+//!    again. Keep a hash of each of the others.
 //! 2. Pass the gate: ask every member whether it holds hints for these partitions, wait longer than
-//!    any message lives (rule G2), and ask again. No member may have held one in between.
-//! 3. Repeat step 1. This should find nothing new, and costs little.
-//! 4. Have every member delete the chunks, and wait until that is on its disk. Then the homes
-//!    delete their notes.
+//!    any message lives (rule G2), and ask again. No member may have held one in between. The next
+//!    collection begins with this wait.
+//! 3. Read the notes again, and repeat step 1 for what has a hash. This should find nothing new.
+//! 4. Have every member delete the chunks of the batch, and wait until that is on its disk. Then the
+//!    homes delete their notes.
 //!
-//! **Invariants.** Every step can be repeated, and is after a crash.
+//! **Invariants.** Every step can be repeated, and is after a crash. A step reads rows only when a timer
+//! or the start has woken it, and its [`Stage`] says which.
 //!
 //! **Weak.** One member that does not answer, or whose clock is off by more than a message life,
 //! stops all garbage collection. [`crate::node::Node::garbage`] names it.
 
-pub(super) mod requests;
+mod batch;
+mod due;
+mod gate;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::bodies::remove::remove_chunks;
-use crate::gc::collect::requests::{all_members, homes_of_garbage};
+use crate::gc::collect::batch::{Candidate, GarbageBatch};
+use crate::gc::collect::due::{DueTimes, homes_of_garbage};
+use crate::gc::collect::gate::{Gate, check_clock};
+use crate::gc::requests::{Blocked, GcRequests};
 use crate::gc::{GcLayer, GcStep};
-use crate::replica::chunks::ChunkWaiter;
-use crate::replica::disk::sync_queue::SyncWaiter;
-use crate::replica::garbage::FiledGarbage;
 use crate::replica::parts::Parts;
-use crate::replica::serve::garbage::answer_gc_request;
-use crate::replica::serve::tombstones::{is_ahead_of_time, read_tombstone};
-use crate::replica::step::{About, Step};
-use crate::types::content::ManifestPart;
+use crate::replica::scan_skipping_corruption::{END, next_partition};
+use crate::replica::serve::garbage::forget_garbage;
+use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
-use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld, Tombstone};
-use crate::types::ids::{NodeId, PartId, Partition, Tick};
-use crate::types::place::Place;
+use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld};
+use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
-use crate::types::storage::{Batch, ChunkWriteError, WriteSeq};
 use crate::wire::message::{Message, OpId, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, Progress};
 
-/// Parts in one collection.
-const PARTS_AT_ONCE: usize = 20_000;
-
-/// How long the gate takes, in message lives (rule G1): two for a message whose sender's clock is
-/// ahead, two for a receiver whose clock is behind, and one to spare.
-pub(crate) const GATE_LIVES: u64 = 5;
+/// Parts and tombstones in one batch. The parts of one note stay together, so a batch can have more.
+const BATCH_SIZE: usize = 256;
 
 /// An unanswered request is repeated this often before the collection ends.
-const ATTEMPTS_MAX: u32 = 40;
+const RESENDS_MAX: u32 = 40;
 
-/// Pause after a collection that was aborted, in milliseconds.
-const RETRY_MS: u64 = 60_000;
+/// Pause between two pages of notes, in milliseconds. It lets requests of clients run in between.
+const PAGE_PAUSE_MS: u64 = 1;
 
-/// A home lets at most this many earlier homes of the preference list begin before it. For each of
-/// them it waits as long as two collections take.
-const EARLIER_HOMES_MAX: usize = 2;
+/// A collection whose gate has opened polls at this interval for its turn to remove, in milliseconds.
+const TURN_POLL_MS: u64 = 500;
 
-/// Pause between two steps of the search for garbage, in milliseconds.
-const SCAN_PAUSE_MS: u64 = 50;
-
-/// Longest pause between two searches that find nothing due, in milliseconds.
-const IDLE_MS_MAX: u64 = 600_000;
-
-/// What a collection is doing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// What a collection does next, or waits for.
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Searching this node's notes for garbage that is old enough.
+    /// Reading a page of the notes that the start of the node has left uncounted.
+    Count,
+    /// Reading a page of notes from the cursor on, to fill the batch.
     Scan,
-    /// Asking homes which parts they still name.
+    /// Asking all members which partitions the pass can skip.
+    Probe,
+    /// Reading the tombstones of the batch.
+    ReadTombstones,
+    /// Asking homes which parts of the batch they still name, and whether they hold its tombstones.
     References,
+    /// Deleting these notes, which have nothing left to collect. Only this node deletes its own: another
+    /// home may have dropped the sibling since, and its note is then about that.
+    Dismiss(Vec<Vec<u8>>),
     /// Asking all members for hints, before the wait.
     HintsBefore,
-    /// Waiting until every message that was sent before has expired.
-    Gate,
+    /// Waiting until every message that was sent before has expired, in monotonic microseconds.
+    Gate { opens_us: u64 },
     /// Asking all members for hints, after the wait.
     HintsAfter,
-    /// Asking homes once more which parts they name.
-    ReferencesAgain,
-    /// Deleting chunks and tombstones.
+    /// Deleting the chunks of the batch.
     Remove,
-    /// Deleting the notes about these bodies.
+    /// Deleting the tombstones of the batch on the other homes.
+    Erase,
+    /// Deleting this node's tombstones, and all notes about the batch.
     Forget,
 }
 
-/// A piece of garbage, with those of its parts that can go.
-struct Candidate {
-    key: Vec<u8>,
-    place: Place,
-    parts: Vec<ManifestPart>,
-    /// The tombstone that can go. `None` for a body.
-    tombstone: Option<Tombstone>,
-    /// Nodes to ask about it.
-    homes: Vec<NodeId>,
-}
-
-impl Candidate {
-    /// Whether this candidate has nothing left to collect: all its parts are still referenced, or its key
-    /// has a live sibling again.
-    fn is_kept_whole(&self) -> bool {
-        self.parts.is_empty() && self.tombstone.is_none()
-    }
-}
-
 pub(crate) struct CollectOp {
-    id: OpId,
     stage: Stage,
-    candidates: Vec<Candidate>,
-    /// Requests still to be answered, one after the other. The first one has been sent.
-    requests: VecDeque<(NodeId, GcRequest)>,
-    attempts: u32,
-    /// This node's own answer, which counts once it is on disk.
-    own_reply: Option<GcReply>,
-    hints_before: BTreeMap<NodeId, HintsHeld>,
-    /// A member that holds hints for some of the partitions.
-    hint_holder: Option<NodeId>,
-    /// When the wait at the gate ends.
+    requests: GcRequests,
+    due: DueTimes,
+    /// The key from which notes are read next. `None`: all below `end` have been read.
+    cursor: Option<Vec<u8>>,
+    end: Vec<u8>,
+    batch: GarbageBatch,
+    gate: Gate,
+    /// The wait is over, and this collection is one of those that remove.
+    has_left_gate: bool,
+    /// The bodies that it has removed, and their bytes.
+    removed: (u32, u64),
     wake_us: u64,
 }
 
 impl CollectOp {
-    /// Begins a collection if one is due and none is running.
+    /// Begins the next collection of the pass, or a new pass if one is due.
     pub(crate) fn spawn_if_wanted(step: &mut GcStep<'_>) {
-        if step
-            .gc
-            .next_collection_us(step.garbage().index())
-            .is_none_or(|at_us| at_us > step.now().mono_us)
-        {
-            return;
-        }
-        step.gc.is_collecting = true;
+        let Some(from) = step.begin_collection() else { return };
         let op = Self {
-            id: step.new_op(),
-            stage: Stage::Scan,
-            candidates: Vec::new(),
-            requests: VecDeque::new(),
-            attempts: 0,
-            own_reply: None,
-            hints_before: BTreeMap::new(),
-            hint_holder: None,
+            stage: if step.garbage().index().is_counted() {
+                Stage::Scan
+            } else {
+                Stage::Count
+            },
+            requests: GcRequests::new(step, RESENDS_MAX),
+            due: DueTimes::now(step),
+            cursor: Some(from),
+            end: END.to_vec(),
+            batch: GarbageBatch::default(),
+            gate: Gate::default(),
+            has_left_gate: false,
+            removed: (0, 0),
             wake_us: 0,
         };
         step.spawned.push(Box::new(op));
     }
 
-    /// Searches for garbage that is old enough, some rows at a time.
-    fn scan(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let wait_ms = step.config().dead_wait_ms;
-        let before_ms = step.now().wall_ms.saturating_sub(wait_ms);
-        let asked_ms = step.gc.free_asked_us.map(|asked_us| {
-            let ago_ms = step.now().mono_us.saturating_sub(asked_us) / 1_000;
-            step.now().wall_ms.saturating_sub(ago_ms)
-        });
-        let until_ms = before_ms.max(asked_ms.unwrap_or(0));
-        let from = core::mem::take(&mut step.gc.scan_from);
-        let (due, next) = step.garbage_mut().due(&from, until_ms, PARTS_AT_ONCE);
-        let is_turn = |(_, place, body): &FiledGarbage| {
-            // An earlier home may not have been asked, so this one does not wait for it. Tombstones
-            // keep their time, because they take hardly any space.
-            if Some(body.since_ms) <= asked_ms && !body.manifest.parts.is_empty() {
-                return true;
+    /// Does the work of a stage that reads rows or waits for a time.
+    fn work(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        match &self.stage {
+            Stage::Count => {
+                step.garbage_mut().count_more();
+                if step.garbage().index().is_counted() {
+                    self.stage = Stage::Scan;
+                }
+                Ok(Progress::Until(step.now().after_ms(PAGE_PAUSE_MS)))
             }
-            let (_, homes) = homes_of_garbage(step, place, body);
-            let behind = homes.iter().position(|home| *home == step.me()).unwrap_or(0);
-            let later_ms = 2 * gate_ms(step) * behind.min(EARLIER_HOMES_MAX) as u64;
-            body.since_ms.saturating_add(later_ms) <= before_ms
-        };
-        let is_due = |body: &FiledGarbage| is_turn(body) && !is_ahead_of_time(step.replica(), &body.0, &body.1);
-        let due: Vec<_> = due.into_iter().filter(is_due).collect();
-        let due = due.into_iter().map(|(key, place, body)| {
+            Stage::Scan => self.scan(step),
+            Stage::ReadTombstones => {
+                self.batch.read_tombstones(step);
+                if self.has_left_gate && !step.is_planted(Planted::UnconfirmedPassesGate) {
+                    self.batch.keep_confirmed(step, &self.gate);
+                }
+                self.batch.ask_homes(step, &mut self.requests);
+                self.ask(step, Stage::References)
+            }
+            Stage::Dismiss(keys) => {
+                // Notes that cannot be read now are met again by the next pass.
+                let _ = forget_garbage(step.replica_mut(), keys);
+                self.use_batch(step)
+            }
+            Stage::Gate { opens_us } if step.now().mono_us < *opens_us => Ok(Progress::Until(*opens_us)),
+            Stage::Gate { .. } if !step.gc.pass.has_room_to_remove() => {
+                Ok(Progress::Until(step.now().after_ms(TURN_POLL_MS)))
+            }
+            Stage::Gate { .. } => {
+                step.gc.pass.removing += 1;
+                self.has_left_gate = true;
+                self.ask_for_hints(step, Stage::HintsAfter)
+            }
+            _ => self.requests.timer(step),
+        }
+    }
+
+    /// Reads a page of notes, and adds the due ones to the batch.
+    fn scan(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        let from = self.cursor.take().unwrap_or_else(|| self.end.clone());
+        let notes;
+        (notes, self.cursor) = step.garbage_mut().noted_until(&from, &self.end, self.due.latest_ms());
+        let size_max = BATCH_SIZE.min(self.room(step));
+        for (key, place, body) in notes {
+            if self.batch.size() >= size_max {
+                self.cursor = Some(key);
+                break;
+            }
             let (n, homes) = homes_of_garbage(step, &place, &body);
-            Candidate {
-                tombstone: read_tombstone(step.replica(), &key, &place, n),
-                homes,
+            if !self.due.is_due(step, &body, &homes) {
+                continue;
+            }
+            if step.gc.pass.hinted.is_none() {
+                step.gc.pass.hinted = Some(BTreeMap::new());
+                self.cursor = Some(key);
+                return self.ask_for_hints(step, Stage::Probe);
+            }
+            if self.skips(step, place.partition) {
+                let next = self.cursor.take().zip(next_partition(&key));
+                self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
+                continue;
+            }
+            self.batch.add(Candidate {
                 key,
                 place,
                 parts: body.manifest.parts,
-            }
-        });
-        self.candidates.extend(due);
-        let is_all = next.is_none();
-        step.gc.scan_from = next.unwrap_or_default();
-        let parts: usize = self
-            .candidates
-            .iter()
-            .map(|candidate| candidate.parts.len().max(1))
-            .sum();
-        if !is_all && parts < PARTS_AT_ONCE {
-            Progress::Until(step.now().after_ms(SCAN_PAUSE_MS))
-        } else if self.candidates.is_empty() {
-            if core::mem::take(&mut step.gc.must_scan_again) {
-                return Progress::Until(step.now().after_ms(SCAN_PAUSE_MS));
-            }
-            let life_ms = step.config().message_life_ms;
-            finish_collection(step, wait_ms.min(IDLE_MS_MAX).max(life_ms))
+                tombstone: None,
+                n,
+                homes,
+            });
+        }
+        if self.batch.size() >= size_max || self.cursor.is_none() && self.batch.size() > 0 {
+            return Ok(self.read_next(step, Stage::ReadTombstones));
+        }
+        self.read_on(step)
+    }
+
+    /// How many more parts and tombstones this collection takes.
+    fn room(&self, step: &GcStep<'_>) -> usize {
+        if self.has_left_gate {
+            return usize::MAX;
+        }
+        let parts_max = step.config().collection_parts_max;
+        parts_max.saturating_sub(self.gate.confirmed_count())
+    }
+
+    /// Whether hints hold up the garbage of a partition.
+    fn skips(&self, step: &mut GcStep<'_>, partition: Partition) -> bool {
+        if self.has_left_gate {
+            return !self.gate.partitions().contains(&partition);
+        }
+        let hinted = step.gc.pass.hinted.as_ref();
+        let Some(holder) = hinted.and_then(|hinted| hinted.get(&partition)).copied() else {
+            return false;
+        };
+        step.report_blocked(holder, GcBlocker::Hints);
+        true
+    }
+
+    /// Goes on to the next page of notes, or else to the gate or to the end.
+    fn read_on(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        if self.cursor.is_some() && self.room(step) > 0 {
+            self.stage = Stage::Scan;
+            Ok(Progress::Until(step.now().after_ms(PAGE_PAUSE_MS)))
+        } else if self.has_left_gate || self.gate.confirmed_count() == 0 {
+            Ok(Progress::Done)
         } else {
-            self.enter_stage(step, Stage::References)
+            self.ask_for_hints(step, Stage::HintsBefore)
         }
     }
 
-    fn enter_stage(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Progress {
+    /// Enters a stage that reads rows, in a step of its own.
+    fn read_next(&mut self, step: &GcStep<'_>, stage: Stage) -> Progress {
         self.stage = stage;
-        self.requests = match stage {
-            Stage::Scan | Stage::Gate => VecDeque::new(),
-            Stage::References | Stage::ReferencesAgain => self.reference_requests(step),
-            Stage::HintsBefore | Stage::HintsAfter => {
-                let mut partitions: Vec<Partition> = self.candidates.iter().map(|one| one.place.partition).collect();
-                partitions.sort_unstable();
-                partitions.dedup();
-                all_members(step, &GcRequest::Hints(partitions))
-            }
-            Stage::Remove => self.removal_requests(step),
-            Stage::Forget => self.forget_requests(step),
-        };
-        self.ask(step)
+        Progress::Until(step.now().mono_us)
     }
 
-    /// Sends the next request, or enters the next stage if there is none.
-    fn ask(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.id = step.new_op();
-        self.attempts = 0;
-        let Some((node, _)) = self.requests.front() else {
-            return self.next_stage(step);
-        };
-        if *node == step.me() {
-            self.ask_own_disk(step)
+    /// No home needs what is left of the batch. Before the gate that is only remembered.
+    fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        if self.has_left_gate {
+            self.batch.begin_removal();
+            return self.remove_more(step);
+        }
+        core::mem::take(&mut self.batch).confirm(step, &mut self.gate);
+        self.read_on(step)
+    }
+
+    fn remove_more(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        if self.batch.has_unremoved() {
+            self.batch.ask_to_remove(step, &mut self.requests);
+            return self.ask(step, Stage::Remove);
+        }
+        self.batch.ask_others_to_erase(step, &mut self.requests);
+        self.ask(step, Stage::Erase)
+    }
+
+    fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
+        let partitions: Vec<Partition> = if stage == Stage::Probe {
+            let all = 0..step.layout().partition_count();
+            all.map(|number| Partition(number as u16)).collect()
         } else {
-            self.send(step)
-        }
-    }
-
-    fn send(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let Some((node, ask)) = self.requests.front().cloned() else {
-            return self.next_stage(step);
+            self.gate.partitions().iter().copied().collect()
         };
-        if !step.is_up(node) || self.attempts > ATTEMPTS_MAX {
-            return abort(step, node, GcBlocker::Away);
+        if !step.is_planted(Planted::GateLeftOut) {
+            for member in step.layout().members() {
+                self.requests.queue(member.id, GcRequest::Hints(partitions.clone()));
+            }
         }
-        step.send(node, Message::GcRequest { op: self.id, ask }, About::default());
-        Progress::Until(step.now().after_ms(RESEND_MS))
+        self.ask(step, stage)
     }
 
-    fn ask_own_disk(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let Some((_, ask)) = self.requests.front().cloned() else {
-            return self.next_stage(step);
+    /// Enters a stage whose requests are queued.
+    fn ask(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
+        self.stage = stage;
+        self.advance(step)
+    }
+
+    /// Waits for the requests of this stage, or goes on if all are answered.
+    fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        if let Some(progress) = self.requests.advance(step)? {
+            return Ok(progress);
+        }
+        match self.stage {
+            Stage::References => match self.batch.take_kept_whole() {
+                keys if keys.is_empty() => self.use_batch(step),
+                keys => Ok(self.read_next(step, Stage::Dismiss(keys))),
+            },
+            Stage::HintsBefore => Ok(self.enter_gate(step)),
+            Stage::HintsAfter if self.gate.partitions().is_empty() => Ok(Progress::Done),
+            Stage::HintsAfter => {
+                step.gc.blocked_by = step.gc.pass.blocked_by;
+                self.read_on(step)
+            }
+            Stage::Remove => self.remove_more(step),
+            Stage::Erase => {
+                self.batch.ask_to_forget(step, &mut self.requests);
+                self.ask(step, Stage::Forget)
+            }
+            Stage::Forget => {
+                let (bodies, bytes) = core::mem::take(&mut self.batch).bodies();
+                self.removed = (self.removed.0 + bodies, self.removed.1.saturating_add(bytes));
+                self.read_on(step)
+            }
+            _ => self.read_on(step),
+        }
+    }
+
+    /// Begins the wait, and leaves the remaining notes to the next collection.
+    fn enter_gate(&mut self, step: &mut GcStep<'_>) -> Progress {
+        let (from, to) = self.gate.close();
+        step.gc.pass.next_from = self.cursor.replace(from);
+        self.end = to;
+        if self.gate.partitions().is_empty() {
+            return Progress::Done;
+        }
+        let own_us = step.now().after_ms(step.config().gate_ms());
+        let first_us = *step.gc.pass.first_gate_us.get_or_insert(own_us);
+        let opens_us = if step.is_planted(Planted::GateLeftOut) {
+            step.now().mono_us
+        } else if step.is_planted(Planted::GateOfEarlierCollection) {
+            first_us
+        } else {
+            own_us
         };
-        if let GcRequest::Remove(ranges) = &ask {
-            remove_chunks(step.replica_mut(), ChunkWaiter::Own(self.id), ranges);
-            return wait_for_own_disk(step);
-        }
-        match answer_gc_request(step.replica_mut(), &ask) {
-            Ok((collected, seq)) => self.await_own_sync(step, collected, seq),
-            Err(refusal) => abort(step, step.me(), blocker_of(refusal)),
-        }
+        self.stage = Stage::Gate { opens_us };
+        Progress::Until(opens_us)
     }
 
-    fn await_own_sync(&mut self, step: &mut GcStep<'_>, collected: GcReply, seq: WriteSeq) -> Progress {
-        self.own_reply = Some(collected);
-        step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
-        wait_for_own_disk(step)
-    }
-
-    fn take(&mut self, step: &mut GcStep<'_>, result: Result<GcReply, Refusal>) -> Progress {
-        let Some((node, ask)) = self.requests.pop_front() else {
-            return self.next_stage(step);
-        };
+    /// Takes a member's answer. An error ends the collection.
+    fn take(
+        &mut self,
+        step: &mut GcStep<'_>,
+        node: NodeId,
+        ask: GcRequest,
+        result: Result<GcReply, Refusal>,
+    ) -> Result<(), GcBlocker> {
         match (ask, result) {
-            (GcRequest::Named(_), Ok(GcReply::Named(parts))) => self.keep_referenced(&parts),
-            (GcRequest::Hints(_), Ok(GcReply::Hints(held))) => {
-                if let Err(why) = self.note_hints(step, node, held) {
-                    return abort(step, node, why);
-                }
-            }
+            (_, Err(Refusal::Abstains)) => return Err(GcBlocker::Filling),
+            (GcRequest::Named(_), Ok(GcReply::Named(parts))) => self.batch.drop_referenced(parts),
+            (GcRequest::Hints(_), Ok(GcReply::Hints(held))) => self.note_hints(step, node, held)?,
             (GcRequest::Tombstones(_), Ok(_)) if step.is_planted(Planted::TombstonesTimed) => {}
-            (GcRequest::Tombstones(tombstones), Ok(GcReply::Otherwise(places))) => {
-                self.keep_unconfirmed(&tombstones, &places)
-            }
+            (GcRequest::Tombstones(asked), Ok(GcReply::Otherwise(at))) => self.batch.drop_differing(&asked, &at),
             (GcRequest::Remove(_) | GcRequest::Erase(_) | GcRequest::Forget(_), Ok(GcReply::Done)) => {}
-            (GcRequest::Remove(ranges), Err(refusal)) if refusal != Refusal::Abstains => {
-                self.remove_one_by_one(step, node, ranges)
-            }
-            (_, Err(refusal)) => return abort(step, node, blocker_of(refusal)),
-            _ => return abort(step, node, GcBlocker::Failed),
-        }
-        self.ask(step)
-    }
-
-    /// A member could not delete all of these chunks, so it is asked for one range at a time. A
-    /// body that still fails waits for a later collection and does not hold up the others.
-    fn remove_one_by_one(&mut self, step: &mut GcStep<'_>, by: NodeId, ranges: Vec<ChunkRange>) {
-        if let [range] = ranges.as_slice() {
-            self.candidates
-                .retain(|candidate| candidate.parts.iter().all(|part| part.id != range.part));
-            return report_blocked(step, by, GcBlocker::Failed);
-        }
-        for range in ranges {
-            self.requests.push_front((by, GcRequest::Remove(alloc::vec![range])));
-        }
-    }
-
-    /// Drops parts that a home still names.
-    fn keep_referenced(&mut self, named: &[PartId]) {
-        if named.is_empty() {
-            return;
-        }
-        for candidate in &mut self.candidates {
-            candidate.parts.retain(|part| !named.contains(&part.id));
-        }
-    }
-
-    /// Drops tombstones that some home does not hold in exactly this form: it has not heard of the
-    /// deletion, or has heard of a later write. They wait for a later collection.
-    fn keep_unconfirmed(&mut self, asked: &[Tombstone], otherwise: &[u32]) {
-        if otherwise.is_empty() {
-            return;
-        }
-        let kept: BTreeSet<_> = otherwise
-            .iter()
-            .filter_map(|at| asked.get(*at as usize))
-            .map(|tombstone| (&tombstone.place, &tombstone.over))
-            .collect();
-        let is_kept = |tombstone: &Tombstone| kept.contains(&(&tombstone.place, &tombstone.over));
-        self.candidates
-            .retain(|candidate| !candidate.tombstone.as_ref().is_some_and(is_kept));
-    }
-
-    /// Drops garbage in partitions for which this member holds hints, or held one in between. It
-    /// waits for a later collection. An error means that the member's answer proves nothing.
-    fn note_hints(&mut self, step: &GcStep<'_>, node: NodeId, held: HintsHeld) -> Result<(), GcBlocker> {
-        if held.wall_ms.abs_diff(step.now().wall_ms) > step.config().message_life_ms {
-            return Err(GcBlocker::ClockOff);
-        }
-        let before = self.hints_before.get(&node);
-        if self.stage == Stage::HintsAfter && before.is_none_or(|before| before.run != held.run) {
-            return Err(GcBlocker::Restarted);
-        }
-        let begun = |partition: Partition| {
-            let known = before.and_then(|before| before.partitions.iter().find(|(known, ..)| *known == partition));
-            known.map(|(_, _, begun)| *begun)
-        };
-        let has_hints = |partition: Partition| {
-            let told = held.partitions.iter().find(|(told, ..)| *told == partition);
-            told.is_none_or(|(_, holds, now)| *holds || begun(partition).is_some_and(|before| before != *now))
-        };
-        let all = self.candidates.len();
-        self.candidates
-            .retain(|candidate| !has_hints(candidate.place.partition));
-        if self.candidates.len() < all {
-            self.hint_holder = Some(node);
-        }
-        if self.stage == Stage::HintsBefore {
-            self.hints_before.insert(node, held);
+            (GcRequest::Remove(ranges), Err(_)) => self.remove_one_by_one(step, node, ranges),
+            _ => return Err(GcBlocker::Failed),
         }
         Ok(())
     }
 
-    fn next_stage(&mut self, step: &mut GcStep<'_>) -> Progress {
-        match self.stage {
-            Stage::Scan => finish_collection(step, 0),
-            Stage::Forget => self.finish(step),
-            Stage::References if step.is_planted(Planted::GateLeftOut) => self.enter_stage(step, Stage::Remove),
-            Stage::References => self.enter_stage(step, Stage::HintsBefore),
-            Stage::HintsBefore => {
-                if self.candidates.is_empty() {
-                    return self.finish_blocked_by_hints(step);
-                }
-                self.stage = Stage::Gate;
-                self.wake_us = step.now().after_ms(gate_ms(step));
-                Progress::Until(self.wake_us)
+    /// Garbage in partitions for which this member holds hints, or held one during the wait, is left to a
+    /// later pass.
+    fn note_hints(&mut self, step: &mut GcStep<'_>, node: NodeId, held: HintsHeld) -> Result<(), GcBlocker> {
+        check_clock(step, &held)?;
+        let is_holder = match self.stage {
+            Stage::HintsBefore => self.gate.note_hints_before(node, held),
+            Stage::HintsAfter => self.gate.note_hints_after(node, &held)?,
+            _ => {
+                let with_hints = held.partitions.iter().filter(|(_, holds, _)| *holds);
+                let hinted = step.gc.pass.hinted.get_or_insert_default();
+                hinted.extend(with_hints.map(|(partition, ..)| (*partition, node)));
+                false
             }
-            Stage::Gate => self.enter_stage(step, Stage::HintsAfter),
-            Stage::HintsAfter if self.candidates.is_empty() => self.finish_blocked_by_hints(step),
-            Stage::HintsAfter => {
-                step.gc.blocked_by = None;
-                self.enter_stage(step, Stage::ReferencesAgain)
-            }
-            Stage::ReferencesAgain => self.enter_stage(step, Stage::Remove),
-            Stage::Remove => self.enter_stage(step, Stage::Forget),
+        };
+        if is_holder {
+            step.report_blocked(node, GcBlocker::Hints);
+        }
+        Ok(())
+    }
+
+    /// A member could not delete all of these chunks, so it is asked for one range at a time. A
+    /// body that still fails waits for a later pass and does not hold up the others.
+    fn remove_one_by_one(&mut self, step: &mut GcStep<'_>, by: NodeId, ranges: Vec<ChunkRange>) {
+        if let [range] = ranges.as_slice() {
+            self.batch.drop_body_of(range.part);
+            return step.report_blocked(by, GcBlocker::Failed);
+        }
+        for range in ranges {
+            self.requests.queue(by, GcRequest::Remove(alloc::vec![range]));
         }
     }
 
-    /// Ends a collection of which only garbage is left that hints may name.
-    fn finish_blocked_by_hints(&self, step: &mut GcStep<'_>) -> Progress {
-        match self.hint_holder {
-            Some(node) => abort(step, node, GcBlocker::Hints),
-            None => finish_collection(step, retry_ms(step)),
+    /// Every event ends here. A collection that a member blocks deletes nothing more. If it was still
+    /// selecting its garbage, no further collection of this pass begins.
+    fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
+        match outcome {
+            Ok(Progress::Until(wake_us)) => {
+                self.wake_us = wake_us;
+                return Progress::Until(wake_us);
+            }
+            Ok(Progress::Done) => {}
+            Err((by, why)) => step.report_blocked(by, why),
         }
-    }
-
-    fn finish(&self, step: &mut GcStep<'_>) -> Progress {
-        let removed = self.candidates.iter().filter(|candidate| !candidate.parts.is_empty());
-        let (bodies, bytes) = removed.fold((0, 0_u64), |(bodies, bytes), candidate| {
-            let size: u64 = candidate.parts.iter().map(|part| part.size).sum();
-            (bodies + 1, bytes.saturating_add(size))
-        });
+        let (bodies, bytes) = self.removed;
         if bodies > 0 {
             step.tell(ClusterEvent::Forgotten { bodies, bytes });
         }
-        finish_collection(step, 0)
+        step.gc.pass.removing -= usize::from(self.has_left_gate);
+        step.end_collection();
+        Progress::Done
     }
-}
-
-/// Ends this collection, and plans the next one.
-fn finish_collection(step: &mut GcStep<'_>, then_after_ms: u64) -> Progress {
-    let at_us = step.now().after_ms(then_after_ms);
-    step.gc.is_collecting = false;
-    step.gc.next_collection_us = at_us;
-    Progress::Done
-}
-
-/// Ends this collection because a member does not answer, or refuses. Nothing more is deleted.
-fn abort(step: &mut GcStep<'_>, by: NodeId, why: GcBlocker) -> Progress {
-    report_blocked(step, by, why);
-    let retry_ms = retry_ms(step);
-    finish_collection(step, retry_ms)
-}
-
-fn report_blocked(step: &mut GcStep<'_>, by: NodeId, why: GcBlocker) {
-    step.gc.blocked_by = Some((by, why));
-    step.tell(ClusterEvent::GateHeld { by, why });
-}
-
-/// Waits for this node's own disk as long as for another member.
-fn wait_for_own_disk(step: &GcStep<'_>) -> Progress {
-    Progress::Until(step.now().after_ms(ATTEMPTS_MAX as u64 * RESEND_MS))
-}
-
-fn retry_ms(step: &GcStep<'_>) -> u64 {
-    RETRY_MS.min(gate_ms(step))
-}
-
-fn gate_ms(step: &GcStep<'_>) -> u64 {
-    step.config().message_life_ms * GATE_LIVES
 }
 
 impl Operation<GcLayer> for CollectOp {
     fn id(&self) -> OpId {
-        self.id
+        self.requests.id()
     }
 
     fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.scan(step)
+        self.timer(step)
     }
 
     fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
-        let asked = self.requests.front().map(|(node, _)| *node);
-        match message {
-            Message::GcReply { result, .. } if asked == Some(from) => self.take(step, result),
-            _ => Progress::Until(step.now().after_ms(RESEND_MS)),
-        }
+        let Message::GcReply { result, .. } = message else {
+            return Progress::Until(self.wake_us);
+        };
+        let Some(ask) = self.requests.take_answered(from) else {
+            return Progress::Until(self.wake_us);
+        };
+        let taken = self.take(step, from, ask, result).map_err(|why| (from, why));
+        let outcome = taken.and_then(|()| self.advance(step));
+        self.conclude(step, outcome)
     }
 
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
-        match self.stage {
-            Stage::Scan => self.scan(step),
-            Stage::Gate if step.now().mono_us < self.wake_us => Progress::Until(self.wake_us),
-            Stage::Gate => self.next_stage(step),
-            _ if self.requests.front().is_some_and(|(node, _)| *node == step.me()) => {
-                // This node's own disk has not answered in time.
-                abort(step, step.me(), GcBlocker::Failed)
-            }
-            _ => {
-                self.attempts += 1;
-                self.send(step)
-            }
-        }
-    }
-
-    fn own_synced(&mut self, step: &mut GcStep<'_>) -> Progress {
-        match self.own_reply.take() {
-            Some(collected) => self.take(step, Ok(collected)),
-            None => Progress::Until(step.now().after_ms(RESEND_MS)),
-        }
-    }
-
-    fn own_chunks_removed(&mut self, step: &mut GcStep<'_>, result: Result<(), ChunkWriteError>) -> Progress {
-        match result {
-            Ok(()) => {
-                // The removal from the chunk index is on disk once any later batch is.
-                let seq = step.disk_mut().write(Batch::default(), Tick(0));
-                self.await_own_sync(step, GcReply::Done, seq)
-            }
-            Err(_) => self.take(step, Err(Refusal::Io)),
-        }
+        let outcome = self.work(step);
+        self.conclude(step, outcome)
     }
 
     fn layout_changed(&mut self, step: &mut GcStep<'_>) -> Option<Progress> {
-        Some(finish_collection(step, retry_ms(step)))
+        step.gc.pass.next_from = None;
+        step.gc.pass.must_retry = true;
+        Some(self.conclude(step, Ok(Progress::Done)))
     }
 
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
-        match self.stage {
-            Stage::Scan | Stage::Gate => Progress::Until(self.wake_us),
-            _ => match self.requests.front() {
-                Some((asked, _)) if *asked == node => abort(step, node, GcBlocker::Away),
-                Some((asked, _)) if *asked == step.me() => wait_for_own_disk(step),
-                _ => Progress::Until(step.now().after_ms(RESEND_MS)),
-            },
+        if self.requests.awaits(node) {
+            return self.conclude(step, Err((node, GcBlocker::Away)));
         }
-    }
-}
-
-const fn blocker_of(refusal: Refusal) -> GcBlocker {
-    match refusal {
-        Refusal::Abstains => GcBlocker::Filling,
-        _ => GcBlocker::Failed,
+        Progress::Until(self.wake_us)
     }
 }

@@ -1,6 +1,7 @@
 //! The notes of garbage on this node's disk (rule D10): the chunks that siblings and uploads leave behind,
 //! and tombstones (`tombstones.rs`). `replica/serve/garbage.rs` answers the nodes that collect them.
 
+pub(crate) mod index;
 pub(crate) mod tombstones;
 
 use alloc::collections::BTreeMap;
@@ -8,21 +9,22 @@ use alloc::vec::Vec;
 
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
+use crate::replica::garbage::index::{GarbageIndex, read_page};
 use crate::replica::layouts::Layouts;
-use crate::replica::scan_skipping_corruption::{ScannedRow, next_partition, scan_skipping_corruption};
+use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Manifest, ManifestPart};
-use crate::types::garbage::GarbageBody;
-use crate::types::ids::{PartId, Tick, UploadId};
+use crate::types::garbage::{GarbageBody, PART_OF_OBJECT};
+use crate::types::ids::{PartId, UploadId};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
-use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
+use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::format::garbage::{decode_garbage, encode_garbage, garbage_row, garbage_since};
 use crate::wire::format::rows::decode_part;
 
-/// The most rows that one step scans.
-const ROWS_AT_ONCE: usize = 5_000;
+/// A page of notes ends early once it has this many parts, because one note can have 10,000.
+const PAGE_PARTS: usize = 256;
 
 /// The garbage is the body of a dropped sibling. In the key of a garbage row, this byte or one of the next
 /// two follows the key of the record.
@@ -44,51 +46,6 @@ pub(crate) struct PartSeen {
 
 /// The key of a garbage row, the place of the object, and the garbage.
 pub(crate) type FiledGarbage = (Vec<u8>, Place, GarbageBody);
-
-/// How much garbage this node has noted, as on disk.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct GarbageIndex {
-    bodies: u64,
-    bytes: u64,
-}
-
-impl GarbageIndex {
-    /// Counts what is noted on disk. An unreadable row stays where it is, and its chunks with it.
-    pub(crate) fn read(storage: &dyn Storage) -> Self {
-        let mut index = Self::default();
-        // A disk that cannot be read through keeps its garbage. That is no reason to refuse the
-        // start.
-        let _ = storage.scan(Space::Dead, &[], &[0xff; 32], &mut |_, row| {
-            if let Ok(body) = decode_garbage(row) {
-                index.add(&body);
-            }
-            Visit::Next
-        });
-        index
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.bodies == 0
-    }
-
-    pub(crate) const fn bodies(&self) -> u64 {
-        self.bodies
-    }
-
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    fn add(&mut self, body: &GarbageBody) {
-        self.bodies += 1;
-        self.bytes = self.bytes.saturating_add(body.bytes());
-    }
-
-    fn take_away(&mut self, body: &GarbageBody) {
-        self.bodies = self.bodies.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(body.bytes());
-    }
-}
 
 /// The key of a garbage row: the key of the record, followed by what left the garbage.
 pub(crate) fn garbage_key(place: &Place, left_by: u8, what: &[u8]) -> Vec<u8> {
@@ -127,6 +84,11 @@ impl Garbage<'_> {
         self.state
     }
 
+    /// Counts a page of the notes that the start has left uncounted.
+    pub(crate) fn count_more(&mut self) {
+        self.state.count_more(self.layouts.io().storage);
+    }
+
     /// Notes parts that no sibling and no upload names.
     pub(crate) fn note_abandoned(&mut self, parts: BTreeMap<(Place, PartId), PartSeen>) {
         let mut batch = Batch::default();
@@ -149,8 +111,13 @@ impl Garbage<'_> {
                 },
             };
             let key = garbage_key(&place, ABANDONED, &id.0.to_be_bytes());
-            self.drop_smaller(&key, &body);
-            self.put_note(key, &body, &mut batch);
+            let known = self.io().storage.get(Space::Dead, &key).ok().flatten();
+            match known.and_then(|row| decode_garbage(row).ok()) {
+                // An earlier sweep found fewer chunks of this part.
+                Some(known) if known.bytes() < body.bytes() => self.replace_note(key, &known, &body, &mut batch),
+                Some(_) => {}
+                None => self.put_note(key, &body, &mut batch),
+            }
         }
         self.disk_mut().write_changes(batch);
     }
@@ -179,6 +146,7 @@ impl Garbage<'_> {
         &mut self,
         place: &Place,
         upload: UploadId,
+        is_completed: bool,
         batch: &mut Batch,
     ) -> Result<(), ReadError> {
         let prefix = place.upload_key(upload);
@@ -192,7 +160,7 @@ impl Garbage<'_> {
             {
                 parts.push(ManifestPart {
                     id: row.part.part,
-                    number: row.part.number,
+                    number: if is_completed { PART_OF_OBJECT } else { row.part.number },
                     size: row.part.size,
                     chunk_bytes: row.part.chunk_bytes,
                     checksums: Vec::new(),
@@ -212,16 +180,10 @@ impl Garbage<'_> {
         Ok(())
     }
 
-    /// An earlier sweep found fewer chunks of this part. Its note is replaced.
-    fn drop_smaller(&mut self, key: &[u8], body: &GarbageBody) {
-        let known = self.io().storage.get(Space::Dead, key).ok().flatten();
-        if let Some(known) = known.and_then(|row| decode_garbage(row).ok())
-            && known.bytes() < body.bytes()
-        {
-            let mut batch = Batch::default();
-            self.remove_note(key.to_vec(), Some(&known), &mut batch);
-            self.disk_mut().write(batch, Tick(0));
-        }
+    fn replace_note(&mut self, key: Vec<u8>, known: &GarbageBody, body: &GarbageBody, batch: &mut Batch) {
+        self.state.subtract(&key, known);
+        self.state.add(&key, body);
+        batch.put(Space::Dead, key, encode_garbage(body));
     }
 
     fn put_note(&mut self, key: Vec<u8>, body: &GarbageBody, batch: &mut Batch) {
@@ -231,7 +193,7 @@ impl Garbage<'_> {
             .get(Space::Dead, &key)
             .is_ok_and(|known| known.is_none())
         {
-            self.state.add(body);
+            self.state.add(&key, body);
             batch.put(Space::Dead, key, encode_garbage(body));
         }
     }
@@ -239,49 +201,45 @@ impl Garbage<'_> {
     /// Adds the removal of a note to a batch. `body` is what the note says, if it can be read.
     pub(super) fn remove_note(&mut self, key: Vec<u8>, body: Option<&GarbageBody>, batch: &mut Batch) {
         if let Some(body) = body {
-            self.state.take_away(body);
+            self.state.free(&key, body);
         }
         batch.remove(Space::Dead, key);
     }
 
-    /// Lists the garbage that was noted before `before_ms`, from a key on, with at most this many parts.
-    /// Also returns where to resume, if there is more. One call scans a bounded number of rows.
+    /// Reads one page of the notes with `from <= key < to`, and returns those that were written until
+    /// `until_ms`. Also returns where the next page begins, if there is one.
     ///
     /// A note from a clock that was ahead gets the present time. It could otherwise wait for years.
-    pub(crate) fn due(
+    pub(crate) fn noted_until(
         &mut self,
         from: &[u8],
-        before_ms: u64,
-        parts_max: usize,
+        to: &[u8],
+        until_ms: u64,
     ) -> (Vec<FiledGarbage>, Option<Vec<u8>>) {
-        let (mut bodies, mut parts, mut rows, mut next) = (Vec::new(), 0, 0, None);
-        let (mut last, mut redated) = (from.to_vec(), Batch::default());
+        let (mut notes, mut ahead, mut parts) = (Vec::new(), Vec::new(), 0);
         let future_ms = self.now().wall_ms.saturating_add(self.config().message_life_ms);
-        let scanned = self.io().storage.scan(Space::Dead, from, &[0xff; 32], &mut |key, row| {
-            last = key.to_vec();
-            if parts >= parts_max || rows >= ROWS_AT_ONCE {
-                next = Some(key.to_vec());
-                return Visit::Stop;
-            }
-            rows += 1;
-            if garbage_since(row).is_some_and(|since_ms| since_ms <= before_ms || since_ms > future_ms)
-                && let (Some((place, _)), Ok(mut body)) = (Place::parse(key), decode_garbage(row))
+        let next = read_page(self.io().storage, from, to, |key, row| {
+            if garbage_since(row).is_some_and(|since_ms| since_ms <= until_ms || since_ms > future_ms)
+                && let (Some((place, _)), Ok(body)) = (Place::parse(key), decode_garbage(row))
             {
-                parts += body.manifest.parts.len().max(1);
-                if body.since_ms <= before_ms {
-                    bodies.push((key.to_vec(), place, body));
+                parts += body.manifest.parts.len();
+                if body.since_ms <= until_ms {
+                    notes.push((key.to_vec(), place, body));
                 } else if !self.is_planted(Planted::GarbageFromFutureKept) {
-                    body.since_ms = self.now().wall_ms;
-                    redated.put(Space::Dead, key.to_vec(), encode_garbage(&body));
+                    ahead.push((key.to_vec(), body));
                 }
             }
-            Visit::Next
+            parts < PAGE_PARTS
         });
-        if scanned.is_err() {
-            // After a damaged row the scan resumes at the next partition. The chunks of that row stay.
-            next = next_partition(&last);
+        let mut batch = Batch::default();
+        for (key, known) in ahead {
+            let body = GarbageBody {
+                since_ms: self.now().wall_ms,
+                ..known.clone()
+            };
+            self.replace_note(key, &known, &body, &mut batch);
         }
-        self.disk_mut().write_changes(redated);
-        (bodies, next)
+        self.disk_mut().write_changes(batch);
+        (notes, next)
     }
 }

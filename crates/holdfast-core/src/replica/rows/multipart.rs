@@ -103,7 +103,7 @@ impl Rows<'_> {
                     && is_closed(&merged)
                     && !ours.as_ref().is_some_and(|ours| is_closed(ours))
                 {
-                    self.note_closed(&row.key, batch)?;
+                    self.note_closed(&row.key, &merged, batch)?;
                 }
                 batch.put(row.space, row.key.clone(), merged);
             }
@@ -143,9 +143,10 @@ impl Rows<'_> {
 
     /// An upload is closed: its parts are garbage unless a sibling names them, and its row is a
     /// tombstone.
-    fn note_closed(&mut self, key: &[u8], batch: &mut Batch) -> Result<(), Refusal> {
+    fn note_closed(&mut self, key: &[u8], row: &[u8], batch: &mut Batch) -> Result<(), Refusal> {
         if let Some((place, upload)) = parse_upload_key(key) {
-            self.garbage.note_closed_upload(&place, upload, batch)?;
+            let is_completed = decode_upload(row).is_ok_and(|row| row.info.state == UploadState::Completed);
+            self.garbage.note_closed_upload(&place, upload, is_completed, batch)?;
             self.garbage.file_closed_upload(&place, upload, batch);
         }
         Ok(())

@@ -21,36 +21,6 @@ use crate::wire::format::rows::{decode_manifest, decode_part, decode_upload};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::request::UploadState;
 
-/// The size of the noted parts that no sibling on this node names, each counted once. A completed
-/// upload notes the parts of its object, and the deletion of that object notes them again.
-/// Notes beyond a limit count in full.
-pub(crate) fn freeable_bytes(step: &ReplicaStep<'_>) -> u64 {
-    // The node handles no other input during this scan, so the scan is bounded.
-    const NOTES_READ_MAX: usize = 20_000;
-    let mut notes = Vec::new();
-    let _ = step.io().storage.scan(Space::Dead, &[], &[0xff; 32], &mut |key, row| {
-        if let (Some((place, _)), Ok(body)) = (Place::parse(key), decode_garbage(row)) {
-            let parts: Vec<_> = body.manifest.parts.iter().map(|part| (part.id, part.size)).collect();
-            notes.push((place, parts));
-        }
-        if notes.len() < NOTES_READ_MAX {
-            Visit::Next
-        } else {
-            Visit::Stop
-        }
-    });
-    let mut bytes = step.garbage().index().bytes();
-    for of_key in notes.chunk_by(|one, next| one.0 == next.0) {
-        let mut counted = BTreeSet::from_iter(parts_of_siblings(step, &of_key[0].0).unwrap_or_default());
-        for (id, size) in of_key.iter().flat_map(|(_, parts)| parts) {
-            if !counted.insert(*id) {
-                bytes = bytes.saturating_sub(*size);
-            }
-        }
-    }
-    bytes
-}
-
 /// Removes the notes of garbage that has been collected.
 pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Result<WriteSeq, ReadError> {
     let mut batch = Batch::default();
@@ -75,25 +45,21 @@ pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Re
     Ok(step.disk_mut().write_changes(batch))
 }
 
-/// Answers a member that collects garbage. Removals of chunks go to `bodies/remove.rs` instead.
+/// Answers a node that collects garbage, which may be this one. Removals of chunks go to
+/// `bodies/remove.rs` instead.
 pub(crate) fn serve_gc_request(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ask: &GcRequest) {
-    match answer_gc_request(step, ask) {
-        Ok((collected, seq)) => {
-            let result = Ok(collected);
-            step.disk_mut()
-                .reply_when_synced(seq, from, Message::GcReply { op, result });
-        }
-        Err(refusal) => {
-            let result = Err(refusal);
-            step.reply(from, Message::GcReply { op, result });
-        }
-    }
+    let (result, seq) = match answer_gc_request(step, ask) {
+        Ok((reply, seq)) => (Ok(reply), seq),
+        Err(refusal) => (Err(refusal), WriteSeq(0)),
+    };
+    step.disk_mut()
+        .reply_when_synced(seq, from, Message::GcReply { op, result });
 }
 
 /// Answers every request but [`GcRequest::Remove`], and returns the batch that must be synced
 /// before the answer is given. Otherwise a power cut could bring back a row that names the
 /// garbage.
-pub(crate) fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcReply, WriteSeq), Refusal> {
+fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcReply, WriteSeq), Refusal> {
     if step.disk().abstains() {
         return Err(Refusal::Abstains);
     }
@@ -127,8 +93,8 @@ fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId>
     named
 }
 
-fn parts_named(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<PartId>, ReadError> {
-    let mut names = parts_of_siblings(step, place)?;
+fn parts_named(step: &ReplicaStep<'_>, place: &Place) -> Result<BTreeSet<PartId>, ReadError> {
+    let mut names = BTreeSet::from_iter(parts_of_siblings(step, place)?);
     names.extend(parts_of_open_uploads(step, place)?);
     names.extend(parts_of_proposal(step, place)?);
     Ok(names)

@@ -98,11 +98,11 @@ fn the_parts_of_an_upload_are_freed_once_and_only_with_their_object() {
     for (id, request) in (100..).zip(upload()) {
         cluster.ask_as(id, 0, request);
     }
-    assert_eq!(cluster.freeable_bytes(0), 0);
+    assert_eq!(cluster.nodes[0].0.garbage().bytes, 0);
     let deletion = Put {
         value: PutValue::Deletion,
         ..object("large")
     };
     write(&mut cluster, 0, deletion);
-    assert_eq!(cluster.freeable_bytes(0), u64::from(PART_BYTES));
+    assert_eq!(cluster.nodes[0].0.garbage().bytes, u64::from(PART_BYTES));
 }

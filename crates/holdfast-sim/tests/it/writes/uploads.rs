@@ -111,7 +111,7 @@ fn a_row_that_is_damaged_during_its_removal_goes_as_well() {
             create(cluster, a, settings(2));
             let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
             assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
-            // The first home collects. It asks the others in the order of their ids, and itself last.
+            // The first home collects. It erases its own row when both others have erased theirs.
             cluster.loses = |_, to, message| {
                 let [_, b, c, _] = roles();
                 to == b.max(c)

@@ -1,0 +1,252 @@
+//! The few hundred notes that a collection has in memory at a time, and what it asks which member about
+//! them (rules D10, G3).
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use crate::bodies::placement::possible_holders;
+use crate::bodies::remove::CHUNKS_AT_ONCE;
+use crate::gc::GcStep;
+use crate::gc::collect::gate::Gate;
+use crate::gc::requests::GcRequests;
+use crate::replica::parts::Parts;
+use crate::replica::serve::tombstones::{is_ahead_of_time, read_tombstone};
+use crate::replica::step::Step;
+use crate::types::content::ManifestPart;
+use crate::types::garbage::{ChunkRange, GcRequest, Tombstone, TombstoneKind};
+use crate::types::ids::{NodeId, PartId};
+use crate::types::place::{Place, first_u64};
+use crate::types::planted::Planted;
+
+/// A note of garbage, with those of its parts that can go.
+pub(super) struct Candidate {
+    pub(super) key: Vec<u8>,
+    pub(super) place: Place,
+    pub(super) parts: Vec<ManifestPart>,
+    /// The tombstone that can go. `None` for a body, and until tombstones are read.
+    pub(super) tombstone: Option<Tombstone>,
+    /// How many homes the key has.
+    pub(super) n: u8,
+    /// Nodes to ask about it.
+    pub(super) homes: Vec<NodeId>,
+}
+
+impl Candidate {
+    /// Whether this candidate has nothing left to collect: all its parts are still referenced, or its key
+    /// has a live sibling again.
+    const fn is_kept_whole(&self) -> bool {
+        self.parts.is_empty() && self.tombstone.is_none()
+    }
+
+    /// Begins the hashes by which a [`Gate`] recognises this garbage. They cover the note and the homes
+    /// that were asked. They are keyed, so that no client can choose object keys whose hashes collide.
+    fn hasher(&self, step: &GcStep<'_>) -> blake3::Hasher {
+        let mut hasher = blake3::Hasher::new_keyed(&step.config().fingerprint_key.0);
+        hasher.update(&[self.n]);
+        hasher.update(&(self.homes.len() as u32).to_be_bytes());
+        for home in &self.homes {
+            hasher.update(&home.0.to_be_bytes());
+        }
+        hasher.update(&self.key);
+        hasher
+    }
+
+    fn asked_homes(&self, step: &GcStep<'_>) -> impl Iterator<Item = NodeId> + use<'_> {
+        let only = step.is_planted(Planted::DeadUnasked).then(|| step.me());
+        let homes = self.homes.iter().copied();
+        homes.filter(move |home| only.is_none_or(|only| only == *home))
+    }
+}
+
+fn part_hash(note: &blake3::Hasher, part: &ManifestPart) -> u64 {
+    first_u64(&note.clone().update(&part.id.0.to_be_bytes()).finalize())
+}
+
+/// A key that is written and deleted again keeps its note, but its tombstone gets another hash.
+fn tombstone_hash(note: &blake3::Hasher, tombstone: &Tombstone) -> u64 {
+    let mut hasher = note.clone();
+    hasher.update(&tombstone.digest.0);
+    if let TombstoneKind::Lives(lives) = &tombstone.over {
+        for (actor, life) in lives {
+            hasher.update(&actor.0.to_be_bytes());
+            hasher.update(&life.0.to_be_bytes());
+        }
+    }
+    first_u64(&hasher.finalize())
+}
+
+#[derive(Default)]
+pub(super) struct GarbageBatch {
+    /// In the order of their keys.
+    candidates: Vec<Candidate>,
+    /// Parts and tombstones that were added.
+    size: usize,
+    /// Chunks that the members have not been asked to remove yet.
+    unremoved: VecDeque<ChunkRange>,
+}
+
+impl GarbageBatch {
+    pub(super) fn add(&mut self, candidate: Candidate) {
+        self.size += candidate.parts.len().max(1);
+        self.candidates.push(candidate);
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Reads the record or the upload of each note that has no parts.
+    pub(super) fn read_tombstones(&mut self, step: &GcStep<'_>) {
+        self.candidates.retain_mut(|candidate| {
+            let Candidate { key, place, n, .. } = &*candidate;
+            let stays = is_ahead_of_time(step.replica(), key, place);
+            candidate.tombstone = read_tombstone(step.replica(), key, place, *n);
+            !stays
+        });
+    }
+
+    /// Adds to the gate what all homes have confirmed.
+    pub(super) fn confirm(&self, step: &GcStep<'_>, gate: &mut Gate) {
+        for candidate in &self.candidates {
+            let note = candidate.hasher(step);
+            let parts = candidate.parts.iter().map(|part| part_hash(&note, part));
+            let tombstone = candidate.tombstone.iter().map(|one| tombstone_hash(&note, one));
+            gate.confirm(&candidate.key, candidate.place.partition, parts.chain(tombstone));
+        }
+    }
+
+    /// Drops what has not waited at this gate. It waits for a later pass.
+    pub(super) fn keep_confirmed(&mut self, step: &GcStep<'_>, gate: &Gate) {
+        self.candidates.retain_mut(|candidate| {
+            let note = candidate.hasher(step);
+            if let Some(tombstone) = &candidate.tombstone {
+                return gate.has_confirmed(tombstone_hash(&note, tombstone));
+            }
+            let has_confirmed = |part: &ManifestPart| gate.has_confirmed(part_hash(&note, part));
+            candidate.parts.retain(has_confirmed);
+            !candidate.parts.is_empty()
+        });
+    }
+
+    /// Drops parts that a home still names.
+    pub(super) fn drop_referenced(&mut self, named: Vec<PartId>) {
+        let named = BTreeSet::from_iter(named);
+        for candidate in &mut self.candidates {
+            candidate.parts.retain(|part| !named.contains(&part.id));
+        }
+    }
+
+    /// Drops tombstones that some home does not hold in exactly this form: it has not heard of the
+    /// deletion, or has heard of a later write. They wait for a later pass.
+    pub(super) fn drop_differing(&mut self, asked: &[Tombstone], otherwise: &[u32]) {
+        let differing: BTreeSet<_> = otherwise
+            .iter()
+            .filter_map(|at| asked.get(*at as usize))
+            .map(|tombstone| (&tombstone.place, &tombstone.over))
+            .collect();
+        let differs = |tombstone: &Tombstone| differing.contains(&(&tombstone.place, &tombstone.over));
+        self.candidates
+            .retain(|candidate| !candidate.tombstone.as_ref().is_some_and(differs));
+    }
+
+    /// Drops a body of which a part could not be removed, so that its notes stay.
+    pub(super) fn drop_body_of(&mut self, part: PartId) {
+        self.candidates
+            .retain(|candidate| candidate.parts.iter().all(|other| other.id != part));
+    }
+
+    /// Takes out the notes that have nothing left to collect, and returns their keys.
+    pub(super) fn take_kept_whole(&mut self) -> Vec<Vec<u8>> {
+        let kept = self.candidates.extract_if(.., |candidate| candidate.is_kept_whole());
+        kept.map(|candidate| candidate.key).collect()
+    }
+
+    /// How many bodies the batch has, and their bytes.
+    pub(super) fn bodies(&self) -> (u32, u64) {
+        let bodies = self.candidates.iter().filter(|candidate| !candidate.parts.is_empty());
+        let bytes = self.parts().fold(0, |bytes, part| part.size.saturating_add(bytes));
+        (bodies.count() as u32, bytes)
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &ManifestPart> {
+        self.candidates.iter().flat_map(|candidate| &candidate.parts)
+    }
+
+    /// Each tombstone with each of its homes.
+    fn tombstones(&self, step: &GcStep<'_>) -> Vec<(NodeId, Tombstone)> {
+        let mut tombstones = Vec::new();
+        for candidate in &self.candidates {
+            if let Some(tombstone) = &candidate.tombstone {
+                tombstones.extend(candidate.asked_homes(step).map(|home| (home, tombstone.clone())));
+            }
+        }
+        tombstones
+    }
+
+    /// Asks the homes which parts they name, and whether they hold the tombstones.
+    pub(super) fn ask_homes(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
+        let names = self.candidates.iter().flat_map(|candidate| {
+            candidate.asked_homes(step).flat_map(move |home| {
+                let parts = candidate.parts.iter();
+                parts.map(move |part| (home, (candidate.place.clone(), part.id)))
+            })
+        });
+        requests.queue_names(names, GcRequest::Named);
+        requests.queue_names(self.tombstones(step), GcRequest::Tombstones);
+    }
+
+    /// Lists the chunks of all parts for [`Self::ask_to_remove`].
+    pub(super) fn begin_removal(&mut self) {
+        let chunks = |part: &ManifestPart| ChunkRange {
+            part: part.id,
+            from: 0,
+            to: part.size.div_ceil(u64::from(part.chunk_bytes.max(1))).max(1) as u32,
+        };
+        self.unremoved = self.parts().map(chunks).collect();
+    }
+
+    pub(super) fn has_unremoved(&self) -> bool {
+        !self.unremoved.is_empty()
+    }
+
+    /// Asks all members that may hold them to remove the next chunks.
+    pub(super) fn ask_to_remove(&mut self, step: &GcStep<'_>, requests: &mut GcRequests) {
+        let (mut ranges, mut room) = (Vec::new(), CHUNKS_AT_ONCE as u32);
+        while room > 0
+            && let Some(range) = self.unremoved.pop_front()
+        {
+            let to = range.to.min(range.from.saturating_add(room));
+            room -= to - range.from;
+            ranges.push(ChunkRange { to, ..range });
+            if to < range.to {
+                self.unremoved.push_front(ChunkRange { from: to, ..range });
+            }
+        }
+        for node in possible_holders(step.layout()) {
+            requests.queue(node, GcRequest::Remove(ranges.clone()));
+        }
+    }
+
+    /// Asks the other homes to erase the tombstones. This node erases its own last: if another home fails
+    /// before that, comparisons copy the tombstone back to all homes, and a later pass takes it.
+    pub(super) fn ask_others_to_erase(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
+        let others = self.tombstones(step).into_iter().filter(|(home, _)| *home != step.me());
+        requests.queue_names(others, GcRequest::Erase);
+    }
+
+    /// Erases this node's tombstones, and has the homes delete their notes of the bodies. A home deletes
+    /// its note of a tombstone together with the tombstone.
+    pub(super) fn ask_to_forget(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
+        let me = step.me();
+        let own = self.tombstones(step).into_iter().filter(|(home, _)| *home == me);
+        requests.queue_names(own, GcRequest::Erase);
+        let bodies = self.candidates.iter().filter(|candidate| candidate.tombstone.is_none());
+        let keys = bodies.flat_map(|candidate| {
+            // A sweep finds bodies of keys that this node may not be a home of.
+            let own = (!candidate.homes.contains(&me)).then_some(me);
+            let nodes = candidate.homes.iter().copied().chain(own);
+            nodes.map(|node| (node, candidate.key.clone()))
+        });
+        requests.queue_names(keys, GcRequest::Forget);
+    }
+}

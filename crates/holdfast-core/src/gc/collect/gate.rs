@@ -1,0 +1,100 @@
+//! What a collection keeps while it waits at the gate, and how it judges the members' hints (rule G1).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::gc::GcStep;
+use crate::replica::step::Step;
+use crate::types::garbage::{GcBlocker, HintsHeld};
+use crate::types::ids::{NodeId, Partition};
+
+/// The garbage that all homes have confirmed before the wait. The notes stay on disk and are read
+/// again afterwards, so eight bytes for each part or tombstone are enough.
+#[derive(Default)]
+pub(super) struct Gate {
+    /// A keyed hash of each confirmed part and tombstone. Sorted once the wait begins.
+    confirmed: Vec<u64>,
+    /// The keys of the first and the last confirmed note.
+    first_key: Vec<u8>,
+    last_key: Vec<u8>,
+    /// The partitions of those notes, without the ones for which a member has reported hints.
+    partitions: BTreeSet<Partition>,
+    /// What each member answered before the wait.
+    hints_before: BTreeMap<NodeId, HintsHeld>,
+}
+
+impl Gate {
+    /// Adds the parts or the tombstone of a note. Notes must come in the order of their keys.
+    pub(super) fn confirm(&mut self, key: &[u8], partition: Partition, hashes: impl Iterator<Item = u64>) {
+        if self.confirmed.is_empty() {
+            self.first_key = key.to_vec();
+        }
+        self.last_key = key.to_vec();
+        self.partitions.insert(partition);
+        self.confirmed.extend(hashes);
+    }
+
+    pub(super) const fn confirmed_count(&self) -> usize {
+        self.confirmed.len()
+    }
+
+    /// Prepares for the wait. Returns the range of keys in which the confirmed notes lie.
+    pub(super) fn close(&mut self) -> (Vec<u8>, Vec<u8>) {
+        self.confirmed.sort_unstable();
+        self.confirmed.shrink_to_fit();
+        let mut to = core::mem::take(&mut self.last_key);
+        to.push(0);
+        (core::mem::take(&mut self.first_key), to)
+    }
+
+    pub(super) fn has_confirmed(&self, hash: u64) -> bool {
+        self.confirmed.binary_search(&hash).is_ok()
+    }
+
+    /// The partitions whose garbage may still pass.
+    pub(super) const fn partitions(&self) -> &BTreeSet<Partition> {
+        &self.partitions
+    }
+
+    /// Takes a member's answer before the wait. Returns whether it holds up some garbage.
+    pub(super) fn note_hints_before(&mut self, node: NodeId, held: HintsHeld) -> bool {
+        let is_holder = self.keep_partitions(&hint_counters(&held), |_, _| true);
+        self.hints_before.insert(node, held);
+        is_holder
+    }
+
+    /// The same after the wait. An error means that the answer proves nothing.
+    pub(super) fn note_hints_after(&mut self, node: NodeId, held: &HintsHeld) -> Result<bool, GcBlocker> {
+        let before = self.hints_before.get(&node).filter(|before| before.run == held.run);
+        let before = hint_counters(before.ok_or(GcBlocker::Restarted)?);
+        Ok(self.keep_partitions(&hint_counters(held), |partition, counter| {
+            before.get(&partition) == Some(&counter)
+        }))
+    }
+
+    fn keep_partitions(&mut self, counters: &BTreeMap<Partition, u64>, keeps: impl Fn(Partition, u64) -> bool) -> bool {
+        let count = self.partitions.len();
+        self.partitions.retain(|partition| {
+            counters
+                .get(partition)
+                .is_some_and(|counter| keeps(*partition, *counter))
+        });
+        self.partitions.len() < count
+    }
+}
+
+/// The partitions for which a member holds no hint, each with the number of hints that it has ever held.
+fn hint_counters(held: &HintsHeld) -> BTreeMap<Partition, u64> {
+    let without_hints = held.partitions.iter().filter(|(_, holds, _)| !holds);
+    without_hints
+        .map(|(partition, _, begun)| (*partition, *begun))
+        .collect()
+}
+
+/// Messages expire by wall clock (rule G2), so the wait proves nothing if a member's clock is far off.
+pub(super) fn check_clock(step: &GcStep<'_>, held: &HintsHeld) -> Result<(), GcBlocker> {
+    if held.wall_ms.abs_diff(step.now().wall_ms) > step.config().message_life_ms {
+        return Err(GcBlocker::ClockOff);
+    }
+    Ok(())
+}
