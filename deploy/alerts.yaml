@@ -66,6 +66,13 @@ groups:
         annotations:
           summary: "the space of what was deleted waits for {{ $labels.member }}"
           do: "`holdfast cluster status` says why; start that member, or set its clock"
+      - alert: HoldfastGarbageBacklog
+        expr: max by (job) (holdfast_health_finding{kind="garbage_backlog"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "garbage collection is behind, so deleted and overwritten objects keep their space"
+          do: "keep all nodes up, with right clocks; if `holdfast_dead_bodies_overdue` still grows, delete more slowly or use faster disks"
       - alert: HoldfastUnsafe
         expr: holdfast_unsafe_no_sync == 1
         labels: { severity: critical }

@@ -24,6 +24,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastAbstains": ({'holdfast_soundness{state="unvouched"}': "1"}, 20),
     "HoldfastOwesForADay": ({'holdfast_hints_owed_seconds{member="node-1"}': "86000+60"}, 20),
     "HoldfastSpaceHeld": ({'holdfast_gate_held{member="node-1"}': "1"}, 400),
+    "HoldfastGarbageBacklog": (found("garbage_backlog"), 80),
     "HoldfastOrphans": ({"holdfast_orphans": "1"}, 20),
     "HoldfastUnsafe": ({"holdfast_unsafe_no_sync": "1"}, 20),
     "HoldfastTooFewCopies": (found("unavailable"), 20),

@@ -276,7 +276,7 @@ pub struct FreeingSpace {
     /// Bytes of deleted and overwritten objects that the node knows of, counted for one copy. At most
     /// the size of its store
     pub bytes: u64,
-    /// About how many seconds that takes for up to 20,000 objects or parts, if all nodes are up
+    /// About how many seconds pass until the space begins to come back, if all nodes are up
     pub wait_s: u64,
     /// What clients may notice
     pub warning: Cow<'static, str>,

@@ -48,6 +48,7 @@ pub fn finding_kinds() -> Object {
         "writes_waiting",
         "events_waiting",
         "disk_low",
+        "garbage_backlog",
         "certificate_expiring",
         "unsafe_no_sync",
         "versions_differ",

@@ -55,6 +55,7 @@ pub(crate) enum FindingKind {
     WritesWaiting,
     EventsWaiting,
     DiskLow,
+    GarbageBacklog,
     CertificateExpiring,
     UnsafeNoSync,
     VersionsDiffer,
@@ -85,6 +86,7 @@ impl FindingKind {
         Self::WritesWaiting,
         Self::EventsWaiting,
         Self::DiskLow,
+        Self::GarbageBacklog,
         Self::CertificateExpiring,
         Self::UnsafeNoSync,
         Self::VersionsDiffer,
@@ -122,6 +124,7 @@ impl FindingKind {
             Self::CatchingUp => "catching_up",
             Self::WritesWaiting => "writes_waiting",
             Self::DiskLow => "disk_low",
+            Self::GarbageBacklog => "garbage_backlog",
             Self::CertificateExpiring => "certificate_expiring",
             Self::UnsafeNoSync => "unsafe_no_sync",
             Self::VersionsDiffer => "versions_differ",
@@ -154,6 +157,7 @@ impl FindingKind {
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
             Self::DiskLow => "Disk space is low.",
+            Self::GarbageBacklog => "Deleted data is piling up.",
             Self::CertificateExpiring => "A certificate expires soon.",
             Self::UnsafeNoSync => "Writes are not synced.",
             Self::VersionsDiffer => "An upgrade is unfinished.",
@@ -167,7 +171,7 @@ impl FindingKind {
     pub(super) const fn leaves_data_sound(self) -> bool {
         matches!(
             self,
-            Self::DiskLow | Self::SpaceHeld | Self::SingleCopy | Self::FewerNodesThanCopies
+            Self::DiskLow | Self::GarbageBacklog | Self::SpaceHeld | Self::SingleCopy | Self::FewerNodesThanCopies
         )
     }
 
@@ -236,6 +240,10 @@ impl FindingKind {
             Self::CatchingUp => "stop no node until that is done; if it lasts, run `holdfast repair`",
             Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",
             Self::DiskLow => "enlarge the disk, or delete objects",
+            Self::GarbageBacklog => {
+                "keep all nodes up, with right clocks, and let a change of the members finish; if \
+                 `holdfast_dead_bodies_overdue` still grows, delete more slowly or use faster disks"
+            }
             Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the node",
             Self::VersionsDiffer => {
                 "finish the upgrade, one node at a time; `holdfast cluster members` has the versions"

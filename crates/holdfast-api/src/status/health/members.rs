@@ -194,8 +194,6 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// The figure counts the parts of a completed upload twice. An exact figure would block the node while
-    /// it reads the garbage notes, which is too costly for every status request.
     fn space_held(&self) -> Option<HealthFinding> {
         let (holder, why) = self.view.forgetting.held?;
         let holder = self.view.members.iter().find(|member| member.id == holder)?;

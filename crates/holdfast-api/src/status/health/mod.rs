@@ -12,6 +12,7 @@ mod conditions;
 mod copies;
 mod events;
 mod finding;
+mod garbage;
 mod losses;
 mod master_key;
 mod members;
@@ -39,6 +40,7 @@ use super::wording::join_names;
 
 pub(crate) use copies::all_nodes_needed;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
+pub(crate) use garbage::raise_garbage_backlog;
 pub(crate) use losses::raise_losses;
 pub(crate) use report::{MemberReport, MoveReport, VERSION};
 

@@ -6,6 +6,7 @@ use holdfast_client::types::cluster::HealthVerdict::{self, DataLoss, Degraded, O
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{ActorId, BucketId, NodeId, Tick};
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
@@ -15,7 +16,7 @@ use holdfast_objects::server::conditions::MemberConditions;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 
 use super::HealthLevel::{self, Alarm, Good, Warning};
-use super::{ClusterHealth, FindingKind, HealthSummary, MemberReport, MoveReport};
+use super::{ClusterHealth, FindingKind, HealthSummary, MemberReport, MoveReport, raise_garbage_backlog};
 
 const NOW_S: u64 = 1_800_000_000;
 const NOW_MS: u64 = NOW_S * 1_000;
@@ -432,6 +433,28 @@ fn a_condition_of_one_member_is_a_finding_until_it_is_cleared() {
     story.says(Warning, Ok, "1,200 events wait for a webhook: mail. All 3 nodes up.");
     assert!(conditions.clear(FindingKind::EventsWaiting.name()));
     story.report(3).conditions = conditions.all();
+    story.says(Good, Ok, WELL);
+}
+
+#[test]
+fn overdue_garbage_is_a_finding_until_it_is_collected() {
+    let (mut story, conditions) = (Story::of(3), MemberConditions::default());
+    let report = |story: &mut Story, number, overdue_bodies| {
+        let garbage = GarbageStats {
+            bodies: 9_000_000,
+            overdue_bodies,
+            ..GarbageStats::default()
+        };
+        raise_garbage_backlog(&conditions, garbage);
+        story.report(number).conditions = conditions.all();
+    };
+    report(&mut story, 2, 5_000);
+    report(&mut story, 3, 70_000);
+    let behind = "Garbage collection is behind on node-2 and node-3: the cleanup after up to 70,000 deletions and \
+                  overwrites is overdue.";
+    story.says(Warning, Ok, &format!("{behind} {WELL}"));
+    report(&mut story, 2, 0);
+    report(&mut story, 3, 12);
     story.says(Good, Ok, WELL);
 }
 

@@ -16,7 +16,7 @@ use super::WatchState;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
 use super::stats::most_owed;
-use crate::status::health::{ClusterHealth, HealthSummary, MemberReport, VERSION, raise_losses};
+use crate::status::health::{ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses};
 use crate::status::layout_change::named_buckets;
 
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
@@ -174,6 +174,7 @@ impl WatchState {
         let (layout, progress) = (node.layout(), node.move_progress());
         let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
         raise_losses(&self.backend, node);
+        raise_garbage_backlog(&self.backend.conditions, view.forgetting);
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),

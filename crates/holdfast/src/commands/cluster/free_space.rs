@@ -44,8 +44,8 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
             format!("{} minutes", wait_s.div_ceil(60))
         };
         let sentence = format!(
-            "That takes about {wait} for up to 20,000 objects, if all nodes stay up. Running downloads of deleted or \
-             overwritten objects may break."
+            "That takes about {wait} if all nodes stay up, and longer for millions of objects. Running downloads of \
+             deleted or overwritten objects may break."
         );
         out.line(sentence, || json!({ "summary": { "wait_s": wait_s } }))?;
         failed = failed.map(|failure| failure.changes(Changes::Partial("the nodes listed have begun".to_owned())));

@@ -227,6 +227,21 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
     page.single("holdfast_dead_bodies", "Deleted bodies not yet freed.", garbage.bodies);
     page.single("holdfast_dead_bytes", "Deleted bytes not yet freed.", garbage.bytes);
     page.single(
+        "holdfast_dead_bodies_overdue",
+        "Deleted bodies that would be freed by now if garbage collection kept up.",
+        garbage.overdue_bodies,
+    );
+    page.single(
+        "holdfast_dead_bodies_freed_total",
+        "Deleted bodies that have left this node's backlog.",
+        garbage.freed_bodies,
+    );
+    page.single(
+        "holdfast_dead_bytes_freed_total",
+        "Deleted bytes that have left this node's backlog.",
+        garbage.freed_bytes,
+    );
+    page.single(
         "holdfast_differences_found",
         "Differences to other nodes that comparisons found, since the start.",
         checked.differences,

@@ -1,0 +1,34 @@
+//! The finding about garbage collection that does not keep up. Each node reports its own backlog.
+
+use holdfast_core::types::garbage::GarbageStats;
+use holdfast_objects::server::conditions::MemberConditions;
+
+use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::status::wording::{counted, join_names};
+
+/// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
+const OVERDUE_MIN: u64 = 1_000;
+
+/// Brings the condition of this member up to date, before it reports it.
+pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: GarbageStats) {
+    let kind = FindingKind::GarbageBacklog.name();
+    if garbage.overdue_bodies >= OVERDUE_MIN {
+        conditions.raise(kind, garbage.overdue_bodies, "");
+    } else {
+        conditions.clear(kind);
+    }
+}
+
+impl ClusterHealth<'_> {
+    /// All homes of a key note its garbage, so the members' counts are not added up.
+    pub(super) fn garbage_backlog(&self) -> Option<HealthFinding> {
+        let raised = self.raised(FindingKind::GarbageBacklog);
+        let most = raised.iter().map(|(_, condition)| condition.count).max()?;
+        let names: Vec<&str> = raised.iter().map(|(member, _)| member.name.as_str()).collect();
+        Some(FindingKind::GarbageBacklog.says(format!(
+            "Garbage collection is behind on {}: the cleanup after up to {} is overdue.",
+            join_names(&names),
+            counted(most, "deletion or overwrite", "deletions and overwrites")
+        )))
+    }
+}
