@@ -11,7 +11,8 @@ import compare
 from scale.figures import Figure, Skipped, spread
 from scale.servers import MINIO_DRIVES, Options, free_ports
 
-ROUNDS = 3
+# Single rounds of one build against itself differ by up to a fifth.
+ROUNDS = 5
 # The first get of a large body reads the disk and later ones the page cache, so its figure depends on this time.
 LARGE_SECONDS, SMALL_SECONDS = 4, 2
 # The generator finds what it reads only if the same run has put it.
