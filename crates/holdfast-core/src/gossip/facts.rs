@@ -6,10 +6,12 @@
 //! learns everything, although nobody records who knows what.
 //!
 //! A higher tick bound or another disk usage is no news. Under load they change on every member all the
-//! time, and hundreds of members would leave no room in the datagrams for news of hints (rule Q3).
+//! time, and hundreds of members would leave no room in the datagrams for news of hints (rule Q3). That
+//! news also goes before all other, because after a start or a new layout every member has some.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts};
@@ -31,30 +33,36 @@ pub(crate) struct FactTable {
 #[derive(Debug)]
 struct KnownFacts {
     member: MemberFacts,
-    /// How often they were sent since they were news, up to [`NEWS_REPEATS`].
-    repeats: u8,
+    /// Facts with a higher priority are sent first. Each sending lowers it by one.
+    priority: u8,
     /// [`FactTable::sent_count`] when they were last sent.
     last_sent: u64,
 }
 
-/// Whether a member's facts differ in more than what changes all the time.
-fn is_news(before: &MemberFacts, after: &MemberFacts) -> bool {
+/// The priority that a member's facts get when they replace earlier ones.
+fn priority_of(before: &MemberFacts, after: &MemberFacts) -> u8 {
     let routinely_changed = NodeFacts {
         tick_bound: after.facts.tick_bound,
         disk_used_bytes: after.facts.disk_used_bytes,
         disk_total_bytes: after.facts.disk_total_bytes,
         ..before.facts.clone()
     };
-    before.generation != after.generation || routinely_changed != after.facts
+    if before.facts.hinted != after.facts.hinted {
+        2 * NEWS_REPEATS
+    } else if before.generation != after.generation || routinely_changed != after.facts {
+        NEWS_REPEATS
+    } else {
+        0
+    }
 }
 
 impl FactTable {
     /// Stores facts unless newer ones are known.
     pub(crate) fn learn(&mut self, member: MemberFacts) {
-        let (repeats, last_sent) = match self.known.get(&member.node) {
+        let (priority, last_sent) = match self.known.get(&member.node) {
             Some(known) if known.member.age() >= member.age() => return,
-            Some(known) if !is_news(&known.member, &member) => (known.repeats, known.last_sent),
-            _ => (0, 0),
+            Some(known) => (known.priority.max(priority_of(&known.member, &member)), known.last_sent),
+            None => (NEWS_REPEATS, 0),
         };
         if member.facts.hinted == Hinted::Only(Vec::new()) {
             self.with_hints.remove(&member.node);
@@ -63,7 +71,7 @@ impl FactTable {
         }
         let known = KnownFacts {
             member,
-            repeats,
+            priority,
             last_sent,
         };
         self.known.insert(known.member.node, known);
@@ -101,19 +109,19 @@ impl FactTable {
         }
     }
 
-    /// Chooses the facts that a datagram to `to` carries: this node's own, then the news that was sent
-    /// least often, then the facts that have waited longest.
+    /// Chooses the facts that a datagram to `to` carries: this node's own, then others by their
+    /// priority. Among equal ones, those go first that have waited longest.
     pub(crate) fn piggyback(&mut self, me: NodeId, to: NodeId, count_max: usize) -> Vec<MemberFacts> {
         let mut chosen = Vec::from_iter(self.known.get(&me).map(|known| known.member.clone()));
         while chosen.len() < count_max {
             let is_wanted = |node| node != to && !chosen.iter().any(|other| other.node == node);
             let wanted = self.known.values_mut().filter(|known| is_wanted(known.member.node));
-            let Some(next) = wanted.min_by_key(|known| (known.repeats, known.last_sent)) else {
+            let Some(next) = wanted.min_by_key(|known| (Reverse(known.priority), known.last_sent)) else {
                 break;
             };
             self.sent_count += 1;
             next.last_sent = self.sent_count;
-            next.repeats = NEWS_REPEATS.min(next.repeats + 1);
+            next.priority = next.priority.saturating_sub(1);
             chosen.push(next.member.clone());
         }
         chosen
@@ -195,10 +203,12 @@ mod tests {
         let mut news = member_facts(holder.0, 1, 2, 0);
         news.facts.hinted = Hinted::Many;
         facts.learn(news);
+        // All other members have news as well: they have started again.
+        (3..holder.0).for_each(|node| facts.learn(member_facts(node, 2, 1, 0)));
         for _ in 0..NEWS_REPEATS {
             assert_eq!(send(&mut facts)[0], holder);
         }
-        assert!(!send(&mut facts).contains(&holder));
+        assert!(!send(&mut facts).contains(&holder), "the other news has its turn");
         assert!(facts.hint_holders(Partition(4)).eq([holder]));
         facts.learn(member_facts(holder.0, 1, 3, 0));
         assert_eq!(facts.hint_holders(Partition(4)).count(), 0);
