@@ -11,14 +11,15 @@ use alloc::sync::Arc;
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
 use crate::types::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState};
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
+use crate::types::shared_map::SharedMap;
 
 /// All buckets and access keys that this node knows, deleted ones included.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Registry {
-    buckets: BTreeMap<String, Arc<Bucket>>,
-    names: BTreeMap<BucketId, String>,
-    keys: BTreeMap<String, AccessKey>,
-    settings: BTreeMap<String, StoredSetting>,
+    buckets: SharedMap<String, Arc<Bucket>>,
+    names: SharedMap<BucketId, String>,
+    keys: SharedMap<String, AccessKey>,
+    settings: SharedMap<String, StoredSetting>,
 }
 
 /// The longest value of a setting. With its name, it fits an inline body.
@@ -246,6 +247,13 @@ impl Registry {
         row_key
             .strip_prefix("k/")
             .is_some_and(|id| self.keys.remove(id).is_some())
+    }
+
+    /// Removes a bucket from a gateway's cache.
+    pub fn forget_bucket(&mut self, name: &str) {
+        if let Some(bucket) = self.buckets.remove(name) {
+            self.names.remove(&bucket.settings.id);
+        }
     }
 
     /// Applies a row of the system bucket.

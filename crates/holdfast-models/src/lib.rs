@@ -11,6 +11,7 @@
 //! | [`gc_barrier`] | G1, G2, G3 | when may a tombstone be removed? |
 //! | [`rounds`] | C1, C3, C5, C6, C8 | has a race one winner, and a request one answer? |
 //! | [`joint`] | L2 to L5, S2 | does a change of members keep every write? |
+//! | [`leases`] | B4, B7 | does a change of the registry hold everywhere once it is answered? |
 //!
 //! The tests take half a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
@@ -25,5 +26,6 @@ pub mod search;
 // Layer: the models.
 pub mod gc_barrier;
 pub mod joint;
+pub mod leases;
 pub mod lives;
 pub mod rounds;

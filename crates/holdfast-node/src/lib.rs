@@ -26,6 +26,7 @@ pub mod peer;
 // Layer: entering a cluster, and using it.
 pub mod cluster;
 pub mod founding;
+mod lease_protocol;
 
 // Layer: a running gateway or node.
 pub mod gateway;

@@ -8,11 +8,12 @@ use super::Node;
 use crate::chord::ChordTable;
 use crate::node::RoundStats;
 use crate::registry::Registry;
+use crate::registry_history::{RegistryDigest, RegistryHistory};
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::counts::count_orphans;
 use crate::types::garbage::GarbageStats;
-use crate::types::ids::{ActorId, BucketId};
+use crate::types::ids::{ActorId, BucketId, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
@@ -118,6 +119,24 @@ impl Node {
     #[must_use]
     pub fn registry(&self) -> Arc<Registry> {
         self.replica.buckets().registry().clone()
+    }
+
+    /// The versions of the rows in [`Self::registry`], and its latest changes.
+    #[must_use]
+    pub const fn registry_history(&self) -> &RegistryHistory {
+        self.replica.buckets().history()
+    }
+
+    /// The digest of the registry, if that has every change that this node has helped to choose (rule B7).
+    /// It may lack one while a round is unfinished here, a row is damaged, or the disk is in doubt.
+    #[must_use]
+    pub fn vouched_digest(&self) -> Option<RegistryDigest> {
+        let trust = self.replica.disk().trust();
+        let may_lack = !trust.is_confirmed()
+            || trust.is_filling()
+            || self.replica.buckets().is_damaged()
+            || self.replica.acceptor().has_unfinished_in(SYSTEM_BUCKET);
+        (!may_lack).then(|| self.registry_history().digest())
     }
 
     /// Buckets and access keys on this disk that could not be read since the start. They are

@@ -5,7 +5,7 @@
 //! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Members: `member`, `announcement`. Reports to operators:
 //! `event`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
-//! all formats, and `planted` the faults that the simulator must catch.
+//! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
 pub mod announcement;
 pub mod bucket;
@@ -28,5 +28,6 @@ pub mod record;
 pub mod repair;
 pub mod scrub;
 pub mod sealed;
+pub(crate) mod shared_map;
 pub mod storage;
 pub mod time;

@@ -13,7 +13,7 @@ use crate::types::bucket::{Bucket, BucketSettings, BucketState};
 use crate::types::codec::DecodeError;
 use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
-use crate::types::ids::{NodeId, ObjectKey, SYSTEM_BUCKET};
+use crate::types::ids::{NodeId, ObjectKey, SYSTEM_BUCKET, Tick};
 use crate::wire::format::record::bytes_digest;
 use crate::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use crate::wire::request::{
@@ -29,8 +29,8 @@ pub const CHANGE_ATTEMPTS_MAX: u32 = 32;
 pub struct RegistryRow {
     /// The entry, with the extensions of newer releases. `None`: there is no such row.
     pub row: Option<EntryRow>,
-    /// When it was written, in Unix milliseconds.
-    pub modified_ms: u64,
+    /// The tick of its write.
+    pub tick: Tick,
     etag: Option<String>,
 }
 
@@ -60,7 +60,7 @@ impl RegistryRow {
             .ok_or(DecodeError::Truncated)?;
         Ok(Self {
             row: Some(decode_entry_row(body)?),
-            modified_ms: visible.dot.tick.millis(),
+            tick: visible.dot.tick,
             etag: Some(visible.content.etag.clone()),
         })
     }

@@ -2,6 +2,7 @@
 
 mod gc_barrier;
 mod joint;
+mod leases;
 mod lives;
 mod rounds;
 mod search;

@@ -22,14 +22,14 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::types::ids::{PartId, RequestId};
+use holdfast_core::types::ids::{PartId, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 use parking_lot::RwLock;
 
 use crate::random::random_u128;
 use bodies::memory::BodyMemory;
 use registry::bucket_list::ListedBuckets;
-use registry::leases::RowLeases;
+use registry::leases::Leases;
 use registry::lookups::RowLookups;
 
 pub use bodies::reader::{BodyReader, LocalChunks};
@@ -39,8 +39,13 @@ pub use fair_pool::{FairPool, PoolShare, Tenant};
 pub use holdfast_core::wire::registry_change::DeleteBucketFault;
 pub use registry::access_keys::{RootKey, is_valid_key_id};
 pub use registry::buckets::{CreateBucket, CreateBucketOutcome};
+pub use registry::leases::LeaseStats;
 pub(crate) use withheld_secrets::is_recent_day;
 pub use withheld_secrets::{SecretAnswer, SecretQuestion, is_secret_of, is_withheld, secret_fingerprint};
+
+/// A cached row of the registry is trusted for this long after a majority was asked (rule B4). Earlier
+/// releases wait this long after a change, so it must not grow.
+pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
 /// Carries out requests: a node's core, or a gateway that forwards them.
 #[async_trait]
@@ -73,10 +78,28 @@ pub trait RequestHandler: Send + Sync + 'static {
         let _ = (entry, as_of);
     }
 
-    /// How long a change of a row waits before it answers, so that the leases of all other servers end
-    /// (rule B4). Only a handler whose cluster cannot have another server may wait less.
-    fn lease_wait(&self) -> Duration {
-        registry::leases::LEASE
+    /// The start of the lease of the registry (rule B7): covered rows have every change that was chosen
+    /// before this time. `None`: there has been no lease.
+    fn lease_start(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Whether that lease covers a cached row. A node holds the whole registry, and its lease covers all.
+    fn is_covered(&self, row_key: &str) -> bool {
+        let _ = row_key;
+        true
+    }
+
+    /// Tries to renew that lease, for less than a second. Returns whether it did.
+    async fn renew_lease(&self) -> bool {
+        false
+    }
+
+    /// Whether all holders of a lease confirm that they trust no version of a row from before the write
+    /// with this tick (rule B4). The caller needs a timeout.
+    async fn confirm_change(&self, row_key: &str, tick: Tick) -> bool {
+        let _ = (row_key, tick);
+        false
     }
 
     /// The chunks that can be read without a request. A gateway has none.
@@ -105,7 +128,7 @@ pub trait RequestHandler: Send + Sync + 'static {
 pub enum CachedEntry {
     /// The entry may be used while it has a lease, or when no majority answers.
     Known(RegistryEntry),
-    /// The entry is too old to use. A gateway caches buckets only briefly.
+    /// The entry is too old to use, or has changed. Only a gateway has such entries.
     Expired,
     /// Unknown. The row may be new, or its name may be made up.
     Unknown,
@@ -162,7 +185,7 @@ struct Inner {
     lookups: RowLookups,
     /// Unsigned requests have their own lookups, so that they cannot delay clients that have a key.
     anonymous_lookups: RowLookups,
-    leases: RowLeases,
+    leases: Leases,
     listed_buckets: ListedBuckets,
     commit_within_ms: u64,
 }
@@ -179,7 +202,7 @@ impl ClusterClient {
             bodies: BodyMemory::new(config.body_bytes_max),
             lookups: RowLookups::default(),
             anonymous_lookups: RowLookups::default(),
-            leases: RowLeases::default(),
+            leases: Leases::default(),
             listed_buckets: ListedBuckets::default(),
             commit_within_ms: config.commit_within_ms,
         };

@@ -24,10 +24,12 @@ use tokio::sync::{Notify, oneshot};
 
 use super::GatewayIdentity;
 use super::level_1::reply_for_old_node;
+use super::registry_lease::RegistryLease;
 use super::secret_messages::{QuestionMessage, RENEW_NOW, decode_answer, is_secret_message};
 use crate::buffers;
 use crate::clock::unix_ms;
 use crate::cluster::{ClusterSize, SecretAnswer, SecretQuestion};
+use crate::lease_protocol::is_lease_message;
 use crate::peer::{NodeConnections, NodeReceiver, SendOutcome};
 use crate::random::random_u64;
 use crate::tls::{CredentialsError, TlsCredentials};
@@ -47,7 +49,9 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct ClusterLink {
     machine: Mutex<Gateway>,
-    connections: OnceLock<NodeConnections>,
+    pub(super) connections: OnceLock<NodeConnections>,
+    /// All links of a gateway share it.
+    lease: Arc<RegistryLease>,
     waiting: Mutex<HashMap<u64, oneshot::Sender<ClientAnswer>>>,
     next_token: AtomicU64,
     started: Instant,
@@ -79,6 +83,7 @@ fn read_clocks(started: Instant) -> Now {
 impl ClusterLink {
     pub(super) fn start(
         admitted: &GatewayIdentity,
+        lease: Arc<RegistryLease>,
         on_idle: Arc<dyn Fn() + Send + Sync>,
     ) -> Result<Arc<Self>, CredentialsError> {
         let started = Instant::now();
@@ -88,6 +93,7 @@ impl ClusterLink {
         let link = Arc::new(Self {
             machine: Mutex::new(machine),
             connections: OnceLock::new(),
+            lease,
             waiting: Mutex::new(HashMap::new()),
             next_token: AtomicU64::new(1),
             started,
@@ -241,7 +247,7 @@ impl ClusterLink {
         };
         let (begun, mut from) = (Instant::now(), self.last_answered.load(Ordering::Relaxed));
         loop {
-            match connections.next_of_level_2(NodeId(from)) {
+            match connections.next_of_level(2, NodeId(from)) {
                 Some(node) => {
                     connections.send(node, message.encode(), Bytes::new());
                     from = node.0.wrapping_add(1);
@@ -305,6 +311,14 @@ impl NodeReceiver for NodeMessages {
             && let Some(link) = self.0.upgrade()
         {
             return link.renewal_wanted.notify_one();
+        }
+        if is_lease_message(&head) {
+            if let Some(link) = self.0.upgrade()
+                && let Some(connections) = link.connections.get()
+            {
+                link.lease.receive(connections, from, &head);
+            }
+            return;
         }
         if is_secret_message(&head)
             && let (Ok((number, answer)), Some(link)) = (decode_answer(&head), self.0.upgrade())

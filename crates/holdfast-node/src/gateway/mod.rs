@@ -8,6 +8,7 @@ pub(crate) mod level_1;
 mod link;
 mod registry_cache;
 pub(crate) mod registry_filter;
+mod registry_lease;
 mod secret_lookups;
 pub(crate) mod secret_messages;
 mod token;
@@ -19,7 +20,7 @@ use async_trait::async_trait;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::types::ids::{NodeId, Partition, Position, RequestId};
+use holdfast_core::types::ids::{NodeId, Partition, Position, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
 
 pub(crate) use admission::{AdmittingNode, GatewayAdmission, TOO_OLD};
@@ -28,11 +29,12 @@ pub use token::GatewayToken;
 
 use crate::cluster::{
     CachedEntry, ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler, SecretAnswer, SecretQuestion,
+    WeakClusterClient,
 };
 use crate::tls::CredentialsError;
 use link::ClusterLink;
 use parking_lot::RwLock;
-use registry_cache::RegistryCache;
+use registry_lease::RegistryLease;
 use secret_lookups::SecretLookups;
 
 /// A running gateway. Clones share it.
@@ -44,7 +46,7 @@ pub struct RunningGateway {
 
 struct Inner {
     link: RwLock<Arc<ClusterLink>>,
-    cache: RegistryCache,
+    lease: Arc<RegistryLease>,
     secrets: SecretLookups,
     me: NodeId,
     on_idle: Arc<dyn Fn() + Send + Sync>,
@@ -60,9 +62,10 @@ impl RunningGateway {
         on_idle: Box<dyn Fn() + Send + Sync>,
     ) -> Result<Self, CredentialsError> {
         let on_idle: Arc<dyn Fn() + Send + Sync> = on_idle.into();
+        let lease = Arc::new(RegistryLease::new());
         let inner = Arc::new(Inner {
-            link: RwLock::new(ClusterLink::start(admitted, on_idle.clone())?),
-            cache: RegistryCache::default(),
+            link: RwLock::new(ClusterLink::start(admitted, lease.clone(), on_idle.clone())?),
+            lease,
             secrets: SecretLookups::new(),
             me: admitted.gateway,
             on_idle,
@@ -76,6 +79,7 @@ impl RunningGateway {
                 commit_within_ms,
             },
         );
+        let _ = inner.lease.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(admitted.second_context_key);
         Ok(Self { inner, client })
     }
@@ -83,7 +87,8 @@ impl RunningGateway {
     /// Goes on under a new admission, as soon as a node answers under it. Requests in flight end on
     /// their old connections. After an error, the gateway is as it was.
     pub async fn renew(&self, admitted: &GatewayIdentity) -> Result<(), String> {
-        let link = ClusterLink::start(admitted, self.inner.on_idle.clone()).map_err(|error| error.to_string())?;
+        let link = ClusterLink::start(admitted, self.inner.lease.clone(), self.inner.on_idle.clone())
+            .map_err(|error| error.to_string())?;
         link.cluster_size()
             .await
             .map_err(|_| "no node answers at its advertised address")?;
@@ -154,11 +159,11 @@ impl RequestHandler for Inner {
     }
 
     fn registry(&self) -> Arc<Registry> {
-        self.cache.buckets(Instant::now())
+        self.lease.cache.buckets()
     }
 
     fn cached_entry(&self, row_key: &str) -> CachedEntry {
-        self.cache.entry(row_key, Instant::now())
+        self.lease.cache.entry(row_key, Instant::now())
     }
 
     /// A gateway starts without keys, so it also lacks those whose ids an operator chose.
@@ -167,7 +172,31 @@ impl RequestHandler for Inner {
     }
 
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
-        self.cache.note_entry(entry, as_of);
+        self.lease.cache.note_entry(entry, as_of);
+    }
+
+    fn lease_start(&self) -> Option<Instant> {
+        self.lease.cache.lease_start()
+    }
+
+    fn is_covered(&self, row_key: &str) -> bool {
+        self.lease.cache.is_covered(row_key)
+    }
+
+    async fn renew_lease(&self) -> bool {
+        let link = self.link();
+        let Some(nodes) = link.connections.get() else {
+            return false;
+        };
+        self.lease.renew(nodes).await
+    }
+
+    async fn confirm_change(&self, row_key: &str, tick: Tick) -> bool {
+        let link = self.link();
+        let Some(nodes) = link.connections.get() else {
+            return false;
+        };
+        self.lease.confirm_change(nodes, row_key, tick).await
     }
 
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {

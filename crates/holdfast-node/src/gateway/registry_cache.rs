@@ -1,133 +1,207 @@
-//! Buckets, access keys and settings that a gateway has read. Each is believed for a limited time,
-//! and their number is bounded.
+//! Buckets, access keys and settings that a gateway has read, and which of them its lease covers
+//! (rule B7). Their memory is bounded.
 //!
-//! A key that is in use is read again long before it expires, and no client waits for that. Of an
-//! expired key only its existence is remembered. That distinguishes its owner from a client with a
-//! made-up id, who has to wait.
+//! Of an expired key only its existence is remembered. That distinguishes its owner from a client
+//! with a made-up id, who has to wait.
+//!
+//! **Invariant**: a covered row is at least as new as in the registry whose digest the lease names.
+//! Its read began after that digest arrived, or no grant has listed it as changed since.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_core::registry::{Registry, RegistryEntry};
-use holdfast_core::types::bucket::KeyState;
+use holdfast_core::registry_history::RegistryDigest;
+use holdfast_core::types::bucket::{BucketState, KeyState};
+use holdfast_core::wire::format::rows::encode_entry_with;
 use parking_lot::RwLock;
 
-use crate::cluster::CachedEntry;
+use crate::cluster::{CachedEntry, LEASE};
+use crate::lease_protocol::LeaseGrant;
 
-/// A key expires after this long. That matters only while no majority answers.
+/// A key or setting expires this long after it was last known to be current. That matters only while no
+/// majority answers. A bucket expires with its lease.
 const KEYS_EXPIRE_AFTER: Duration = Duration::from_secs(60);
-/// Keys that are remembered.
-const KEYS_MAX: usize = 10_000;
-/// Buckets expire after this long. Until then, only the nodes refuse a write to a deleted one.
-const BUCKETS_EXPIRE_AFTER: Duration = Duration::from_secs(2);
-/// Buckets that are remembered. Beyond this number all of them are read again.
-const BUCKETS_MAX: usize = 10_000;
+/// Memory for rows: enough for more than 100,000 without large policies.
+const BYTES_MAX: usize = 128 << 20;
+/// What a row takes in memory beyond its encoded bytes, roughly.
+const ROW_OVERHEAD_BYTES: usize = 768;
 
-/// A key or a setting, and a time at or after which it was current.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Coverage {
+    /// The row is current while the lease lasts.
+    Covered,
+    /// A change of the row may have been missed, so it needs a lease of its own.
+    Uncovered,
+    /// The row has changed, and must not be used.
+    Outdated,
+}
+
 #[derive(Debug)]
 struct KeptRow {
     entry: RegistryEntry,
+    /// The entry was current at this time or later. For an outdated row: when its change was reported.
     as_of: Instant,
+    coverage: Coverage,
+    bytes: usize,
 }
 
 /// The contents of the cache.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Kept {
     /// By row key.
     rows: HashMap<String, KeptRow>,
-    /// The buckets read since `buckets_since`.
+    bytes: usize,
+    /// The buckets among the rows, except outdated ones.
     buckets: Arc<Registry>,
-    buckets_since: Instant,
+    /// The start of the lease, and the digest that came with it.
+    lease: Option<(Instant, RegistryDigest)>,
+    /// When a change was last reported. A read that began earlier may have missed it.
+    invalidated_at: Option<Instant>,
 }
 
 /// Registry entries that this gateway has read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RegistryCache(RwLock<Kept>);
 
-impl Default for RegistryCache {
-    fn default() -> Self {
-        Self(RwLock::new(Kept {
-            rows: HashMap::new(),
-            buckets: Arc::default(),
-            buckets_since: Instant::now(),
-        }))
-    }
-}
-
 impl RegistryCache {
-    /// The buckets that have not expired.
-    pub(super) fn buckets(&self, now: Instant) -> Arc<Registry> {
-        let kept = self.0.read();
-        if now < kept.buckets_since + BUCKETS_EXPIRE_AFTER {
-            kept.buckets.clone()
-        } else {
-            Arc::default()
-        }
+    /// The buckets that were read, and are not known to have changed since.
+    pub(super) fn buckets(&self) -> Arc<Registry> {
+        self.0.read().buckets.clone()
     }
 
-    /// What is known of a row. A deleted key counts as unknown.
+    pub(super) fn lease_start(&self) -> Option<Instant> {
+        self.0.read().lease.map(|(start, _)| start)
+    }
+
+    pub(super) fn digest(&self) -> Option<RegistryDigest> {
+        self.0.read().lease.map(|(_, digest)| digest)
+    }
+
+    pub(super) fn is_covered(&self, row_key: &str) -> bool {
+        let kept = self.0.read();
+        kept.rows
+            .get(row_key)
+            .is_some_and(|row| row.coverage == Coverage::Covered)
+    }
+
+    /// What is known of a row. A deleted key counts as unknown, and any bucket may have been made since.
     pub(super) fn entry(&self, row_key: &str, now: Instant) -> CachedEntry {
-        if row_key.starts_with("b/") {
-            return self
-                .buckets(now)
-                .entry(row_key)
-                .map_or(CachedEntry::Expired, CachedEntry::Known);
+        let kept = self.0.read();
+        let Some(row) = kept.rows.get(row_key) else {
+            return if row_key.starts_with("b/") {
+                CachedEntry::Expired
+            } else {
+                CachedEntry::Unknown
+            };
+        };
+        let expires_after = match &row.entry {
+            RegistryEntry::Key(key) if key.state == KeyState::Deleted => return CachedEntry::Unknown,
+            RegistryEntry::Bucket(bucket) if bucket.state == BucketState::Deleted => return CachedEntry::Expired,
+            RegistryEntry::Bucket(_) => LEASE,
+            RegistryEntry::Key(_) | RegistryEntry::Setting(_) => KEYS_EXPIRE_AFTER,
+        };
+        if row.coverage == Coverage::Outdated || now >= row.current_at(kept.lease) + expires_after {
+            return CachedEntry::Expired;
         }
-        match self.0.read().rows.get(row_key) {
-            Some(KeptRow {
-                entry: RegistryEntry::Key(key),
-                ..
-            }) if key.state == KeyState::Deleted => CachedEntry::Unknown,
-            Some(kept) if now < kept.as_of + KEYS_EXPIRE_AFTER => CachedEntry::Known(kept.entry.clone()),
-            Some(_) => CachedEntry::Expired,
-            None => CachedEntry::Unknown,
-        }
+        CachedEntry::Known(row.entry.clone())
     }
 
     /// Notes an entry that was current at `as_of` or later.
     pub(super) fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {
-        let mut kept = self.0.write();
-        match entry {
-            RegistryEntry::Key(_) | RegistryEntry::Setting(_) => kept.learn_row(entry, as_of),
-            RegistryEntry::Bucket(_) => kept.learn_bucket(entry, as_of),
+        let (row_key, bytes) = (
+            entry.row_key(),
+            ROW_OVERHEAD_BYTES + encode_entry_with(entry, &[]).len(),
+        );
+        let kept = &mut *self.0.write();
+        let known = kept.rows.get(&row_key);
+        // A read that began before the key was disabled may end after it.
+        if known.is_some_and(|known| known.as_of > as_of) {
+            return;
+        }
+        let is_covered = known.is_some_and(|known| known.coverage == Coverage::Covered)
+            || kept.lease.is_some() && kept.invalidated_at < Some(as_of);
+        if let RegistryEntry::Bucket(bucket) = entry
+            && kept.buckets.bucket(&bucket.name).is_none_or(|known| **known != *bucket)
+        {
+            Arc::make_mut(&mut kept.buckets).apply(entry.clone());
+        }
+        let row = KeptRow {
+            entry: entry.clone(),
+            as_of,
+            coverage: if is_covered {
+                Coverage::Covered
+            } else {
+                Coverage::Uncovered
+            },
+            bytes,
+        };
+        kept.bytes += bytes;
+        kept.bytes -= kept.rows.insert(row_key, row).map_or(0, |replaced| replaced.bytes);
+        while kept.bytes > BYTES_MAX {
+            kept.evict_oldest();
+        }
+    }
+
+    /// Stops using a row that has changed.
+    pub(super) fn invalidate(&self, row_key: &str, now: Instant) {
+        self.0.write().invalidate(row_key, now);
+    }
+
+    /// Takes a lease that a node has granted in reply to [`Self::digest`].
+    pub(super) fn renew(&self, start: Instant, grant: &LeaseGrant, now: Instant) {
+        let kept = &mut *self.0.write();
+        if let Some(changed) = &grant.changed {
+            changed.iter().for_each(|row_key| kept.invalidate(row_key, now));
+        } else {
+            kept.invalidated_at = Some(now);
+            for row in kept.rows.values_mut().filter(|row| row.coverage == Coverage::Covered) {
+                (row.as_of, row.coverage) = (row.current_at(kept.lease), Coverage::Uncovered);
+            }
+        }
+        kept.lease = Some((start, grant.digest));
+    }
+}
+
+impl KeptRow {
+    /// The latest time at which the row is known to have been current.
+    fn current_at(&self, lease: Option<(Instant, RegistryDigest)>) -> Instant {
+        match lease {
+            Some((start, _)) if self.coverage == Coverage::Covered => start.max(self.as_of),
+            _ => self.as_of,
         }
     }
 }
 
 impl Kept {
-    fn learn_row(&mut self, entry: &RegistryEntry, as_of: Instant) {
-        let row_key = entry.row_key();
-        let known = self.rows.get(&row_key);
-        // A read that began before the key was disabled here may end after it.
-        if known.is_some_and(|known| known.as_of > as_of) {
-            return;
-        }
-        if known.is_none() && self.rows.len() >= KEYS_MAX {
-            let oldest = self.rows.iter().min_by_key(|(_, known)| known.as_of);
-            if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
-                self.rows.remove(&oldest);
+    fn invalidate(&mut self, row_key: &str, now: Instant) {
+        self.invalidated_at = self.invalidated_at.max(Some(now));
+        if let Some(row) = self.rows.get_mut(row_key) {
+            (row.as_of, row.coverage) = (row.as_of.max(now), Coverage::Outdated);
+            if let RegistryEntry::Bucket(bucket) = &row.entry {
+                Arc::make_mut(&mut self.buckets).forget_bucket(&bucket.name);
             }
         }
-        let entry = entry.clone();
-        self.rows.insert(row_key, KeptRow { entry, as_of });
     }
 
-    /// Forgets all buckets at once, so that none is kept beyond its time.
-    fn learn_bucket(&mut self, entry: &RegistryEntry, as_of: Instant) {
-        if as_of >= self.buckets_since + BUCKETS_EXPIRE_AFTER || self.buckets.buckets().count() >= BUCKETS_MAX {
-            (self.buckets, self.buckets_since) = (Arc::default(), as_of);
+    /// Drops the eighth of the rows that was read longest ago, so that evictions are rare.
+    fn evict_oldest(&mut self) {
+        let mut times: Vec<Instant> = self.rows.values().map(|row| row.as_of).collect();
+        let (_, &mut newest_evicted, _) = times.select_nth_unstable(self.rows.len() / 8);
+        for (_, row) in self.rows.extract_if(|_, row| row.as_of <= newest_evicted) {
+            self.bytes -= row.bytes;
+            if let RegistryEntry::Bucket(bucket) = &row.entry {
+                Arc::make_mut(&mut self.buckets).forget_bucket(&bucket.name);
+            }
         }
-        // A slow read must not keep a policy alive beyond the wait of the change that replaced it.
-        self.buckets_since = self.buckets_since.min(as_of);
-        Arc::make_mut(&mut self.buckets).apply(entry.clone());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use holdfast_core::registry::system_settings;
-    use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketState, Conflict};
+    use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, Conflict};
 
     use super::*;
 
@@ -181,21 +255,22 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_drops_the_oldest_key() {
+    fn a_full_cache_drops_the_oldest_rows() {
         let (cache, began) = (RegistryCache::default(), Instant::now());
-        for number in 0..=KEYS_MAX as u64 {
-            let key = key(&number.to_string(), KeyState::Enabled);
+        cache.note_entry(&bucket(), began);
+        let policy: Option<Arc<str>> = Some("x".repeat(BYTES_MAX / 100).into());
+        for number in 1..=100 {
+            let mut key = key(&number.to_string(), KeyState::Enabled);
+            key.policy.clone_from(&policy);
             cache.note_entry(&RegistryEntry::Key(key), began + Duration::from_millis(number));
         }
-        assert_eq!(cache.0.read().rows.len(), KEYS_MAX);
-        assert_eq!(cache.entry("k/0", began), CachedEntry::Unknown);
-        assert!(matches!(cache.entry("k/1", began), CachedEntry::Known(_)));
+        assert!(cache.0.read().bytes <= BYTES_MAX && cache.buckets().bucket("photos").is_none());
+        assert_eq!(cache.entry("k/1", began), CachedEntry::Unknown);
+        assert!(matches!(cache.entry("k/20", began), CachedEntry::Known(_)));
     }
 
-    #[test]
-    fn buckets_expire_after_two_seconds() {
-        let cache = RegistryCache::default();
-        let bucket = Bucket {
+    fn bucket() -> RegistryEntry {
+        RegistryEntry::Bucket(Bucket {
             name: "photos".to_owned(),
             settings: system_settings(3),
             owner: "A".to_owned(),
@@ -204,10 +279,61 @@ mod tests {
             state: BucketState::Live,
             deletions: 0,
             access: BucketAccess::default(),
+        })
+    }
+
+    fn renew(cache: &RegistryCache, now: Instant, changed: Option<&[&str]>) {
+        let grant = LeaseGrant {
+            age: Duration::ZERO,
+            digest: RegistryDigest(1),
+            changed: changed.map(|changed| changed.iter().map(ToString::to_string).collect()),
         };
-        cache.note_entry(&RegistryEntry::Bucket(bucket), Instant::now());
-        let since = cache.0.read().buckets_since;
-        assert!(cache.buckets(since).bucket("photos").is_some());
-        assert!(cache.buckets(since + BUCKETS_EXPIRE_AFTER).bucket("photos").is_none());
+        cache.renew(now, &grant, now);
+    }
+
+    #[test]
+    fn a_bucket_lasts_while_grants_do_not_list_it() {
+        let (cache, began) = (RegistryCache::default(), Instant::now());
+        let at = |seconds| began + Duration::from_secs(seconds);
+        renew(&cache, at(0), None);
+        cache.note_entry(&bucket(), at(1));
+        assert_eq!(cache.entry("b/photos", at(3)), CachedEntry::Expired);
+        renew(&cache, at(100), Some(&["b/other"]));
+        assert!(cache.is_covered("b/photos"));
+        assert_eq!(cache.entry("b/photos", at(101)), CachedEntry::Known(bucket()));
+        renew(&cache, at(101), Some(&["b/photos"]));
+        assert_eq!(cache.entry("b/photos", at(101)), CachedEntry::Expired);
+        assert!(!cache.is_covered("b/photos") && cache.buckets().bucket("photos").is_none());
+    }
+
+    #[test]
+    fn a_grant_without_a_list_of_changes_covers_no_earlier_read() {
+        let (cache, began) = (RegistryCache::default(), Instant::now());
+        let at = |seconds| began + Duration::from_secs(seconds);
+        cache.note_entry(&bucket(), at(0));
+        assert!(!cache.is_covered("b/photos"));
+        renew(&cache, at(1), None);
+        cache.note_entry(&bucket(), at(2));
+        assert!(cache.is_covered("b/photos"));
+        renew(&cache, at(4), None);
+        cache.note_entry(&bucket(), at(3));
+        assert!(!cache.is_covered("b/photos"));
+    }
+
+    /// The lease would otherwise keep the old row alive for ever.
+    #[test]
+    fn a_read_that_an_invalidation_overtakes_is_not_covered() {
+        let (cache, began) = (RegistryCache::default(), Instant::now());
+        let at = |seconds| began + Duration::from_secs(seconds);
+        let enabled = |id| RegistryEntry::Key(key(id, KeyState::Enabled));
+        renew(&cache, at(0), None);
+        cache.note_entry(&enabled("cached"), at(1));
+        for id in ["cached", "new"] {
+            let row_key = format!("k/{id}");
+            cache.invalidate(&row_key, at(3));
+            cache.note_entry(&enabled(id), at(2));
+            assert!(!cache.is_covered(&row_key));
+        }
+        assert_eq!(cache.entry("k/cached", at(3)), CachedEntry::Expired);
     }
 }

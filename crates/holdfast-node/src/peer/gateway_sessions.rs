@@ -109,6 +109,10 @@ impl GatewaySessions {
             .is_some_and(|session| session.level < level)
     }
 
+    pub fn is_any_below(&self, level: u16) -> bool {
+        self.sessions.lock().values().any(|session| session.level < level)
+    }
+
     fn begin(&self, hello: &Hello, certificate: &[u8]) -> Result<Arc<PeerOutbox>, Refused> {
         let mut sessions = self.sessions.lock();
         if sessions.len() >= GATEWAYS_MAX && !sessions.contains_key(&hello.node) {

@@ -393,6 +393,12 @@ impl PeerConnections {
         self.shared.gateways.is_below(id, level)
     }
 
+    /// Whether any connected gateway does not understand this format level.
+    #[must_use]
+    pub fn has_gateway_below(&self, level: u16) -> bool {
+        self.shared.gateways.is_any_below(level)
+    }
+
     /// How many gateways are connected.
     #[must_use]
     pub fn gateways(&self) -> usize {

@@ -18,7 +18,7 @@ use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, JoinSet};
@@ -47,8 +47,8 @@ struct NodeConnection {
     id: NodeId,
     address: Mutex<String>,
     outbox: PeerOutbox,
-    /// As of its last greeting.
-    is_of_level_1: AtomicBool,
+    /// Its newest format level, as of its last greeting.
+    level: AtomicU16,
 }
 
 struct Shared {
@@ -113,7 +113,7 @@ impl NodeConnections {
             let host = Arc::new(NodeConnection {
                 id,
                 address: Mutex::new(address),
-                is_of_level_1: AtomicBool::new(true),
+                level: AtomicU16::new(1),
                 outbox: PeerOutbox::new(small_queue_bytes_max, bulk_queue_bytes_max),
             });
             let dialling = tokio::spawn(keep_dialling(self.shared.clone(), host.clone()));
@@ -135,18 +135,18 @@ impl NodeConnections {
         let nodes = self.nodes.read();
         nodes
             .get(&id)
-            .is_some_and(|(host, _)| host.is_of_level_1.load(Ordering::Relaxed))
+            .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < 2)
     }
 
-    /// The first connected node of a later level, searched in a circle from this id.
-    pub fn next_of_level_2(&self, from: NodeId) -> Option<NodeId> {
+    /// The first connected node of at least this format level, searched in a circle from this id.
+    pub fn next_of_level(&self, level: u16, from: NodeId) -> Option<NodeId> {
         let nodes = self.nodes.read();
         let mut hosts = nodes
             .range(from..)
             .chain(nodes.range(..from))
             .map(|(_, (host, _))| host);
         hosts
-            .find(|host| host.outbox.is_up() && !host.is_of_level_1.load(Ordering::Relaxed))
+            .find(|host| host.outbox.is_up() && host.level.load(Ordering::Relaxed) >= level)
             .map(|host| host.id)
     }
 
@@ -260,7 +260,7 @@ async fn dial(
             mut reader, mut writer, ..
         } = handshake::dial(stream, shared.tls.clone(), name).await?;
         let theirs = reader.hello().await?;
-        host.is_of_level_1.store(theirs.is_of_level_1(), Ordering::Relaxed);
+        host.level.store(theirs.format_levels.1, Ordering::Relaxed);
         let hello = Hello {
             cluster: credentials.cluster,
             node: credentials.node,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -23,7 +23,9 @@ use tokio::sync::{oneshot, watch};
 use super::{Core, Inner, StopReason};
 use crate::clock::unix_ms;
 use crate::gateway::level_1::fault_of_level_2;
+use crate::lease_protocol::is_lease_message;
 use crate::peer::{Hello, PeerReceiver, SendOutcome};
+use crate::runtime::leases::Requester;
 use crate::runtime::members::address_book::is_moves_message;
 
 /// How long after messages to a member were dropped this node compares its data with it.
@@ -78,6 +80,7 @@ impl Inner {
                     Effect::RegistryChanged(_) => *self.registry.write() = node.registry(),
                     Effect::LayoutChanged(layout) => {
                         self.layout.send_replace(layout.clone());
+                        self.leases.holders.lock().lose_track(Instant::now());
                         if layout.role(self.identity.node).is_none() {
                             return self.drop_clients();
                         }
@@ -245,6 +248,12 @@ impl PeerReceiver for PeerEvents {
             }
             return;
         }
+        if is_lease_message(&head) {
+            if let Some(inner) = self.inner.upgrade() {
+                inner.receive_lease_message(from, Requester::Member, &head);
+            }
+            return;
+        }
         match decode(head, payload) {
             Ok(envelope) => self.feed(Input::Peer(from, envelope)),
             Err(error) => tracing::error!(
@@ -289,6 +298,7 @@ impl PeerReceiver for PeerEvents {
             if let Some(gossip_socket) = inner.gossip_socket.get() {
                 gossip_socket.note_hello(peer);
             }
+            inner.leases.note_hello(peer);
             inner.clone().share_keys(peer.node);
             inner.send_moves(peer.node);
             inner.feed(Input::PeerUp(peer.node));

@@ -6,7 +6,7 @@
 //! woken twice for each request, which costs more than the request itself.
 //!
 //! `driver` is that loop. Around it, `members` tracks the other nodes, `layouts` changes the layout,
-//! `keys` rotates the cluster's keys, and `gateways` serves gateways.
+//! `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, and `gateways` serves gateways.
 //!
 //! **Invariants:** the core takes one input at a time and never waits. Its effects are carried out
 //! after the lock is released.
@@ -20,6 +20,7 @@ mod events;
 mod gateways;
 mod keys;
 mod layouts;
+mod leases;
 mod local_chunks;
 mod members;
 mod requests;
@@ -106,6 +107,7 @@ struct Inner {
     layout: watch::Sender<Arc<Layout>>,
     registry: RwLock<Arc<Registry>>,
     registry_changes: watch::Sender<()>,
+    leases: leases::NodeLeases,
     /// Unreadable registry rows that the log has reported.
     entries_unreadable: AtomicU64,
     cluster: ClusterSpec,
@@ -180,6 +182,7 @@ impl RunningNode {
             layout: watch::Sender::new(node.layout().clone()),
             registry: RwLock::new(node.registry()),
             registry_changes: watch::Sender::new(()),
+            leases: leases::NodeLeases::new(had != StoreHistory::Never),
             entries_unreadable: AtomicU64::new(0),
             chunks: engine.clone(),
             core: std::sync::Mutex::new(Core { node, engine }),

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use async_trait::async_trait;
 use holdfast_core::chord::ChordTable;
@@ -10,7 +11,7 @@ use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::node::Input;
 use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::{ObjectKey, PartId, Position, RequestId};
+use holdfast_core::types::ids::{ObjectKey, PartId, Position, RequestId, Tick};
 use holdfast_core::types::place::{Place, partition_of, shard_position};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{
@@ -74,6 +75,18 @@ impl RequestHandler for Inner {
 
     fn registry(&self) -> Arc<Registry> {
         self.registry.read().clone()
+    }
+
+    fn lease_start(&self) -> Option<Instant> {
+        *self.leases.start.read()
+    }
+
+    async fn renew_lease(&self) -> bool {
+        self.renew_own_lease().await
+    }
+
+    async fn confirm_change(&self, row_key: &str, tick: Tick) -> bool {
+        self.confirm_everywhere(row_key, tick).await
     }
 
     fn local_chunks(&self) -> Option<&dyn LocalChunks> {

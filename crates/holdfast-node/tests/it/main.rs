@@ -12,6 +12,7 @@ mod gateway_sessions;
 mod gossip;
 mod joining;
 mod key_rotation;
+mod leases;
 mod refusals;
 mod registry;
 mod sessions;

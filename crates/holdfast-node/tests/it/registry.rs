@@ -175,7 +175,7 @@ async fn buckets_and_keys_are_listed_in_order() {
     node.stop().await.expect("stops");
 }
 
-fn key(number: u128) -> AccessKey {
+pub fn key(number: u128) -> AccessKey {
     AccessKey {
         id: key_id(number),
         secret: "s".repeat(40),

@@ -42,15 +42,24 @@ impl Backend {
         if let Some(document) = document.filter(|document| kind.refuse_new_mistakes(document, None).is_err()) {
             kind.refuse_new_mistakes(document, self.configuration_document(bucket, kind).await?.as_deref())?;
         }
-        if let Some((document, feature)) = document.zip(BucketFeature::of(kind)) {
+        let used_feature = document.zip(BucketFeature::of(kind));
+        if let Some((document, feature)) = used_feature {
             self.prepare_for(kind.parse(document)?).await?;
-            // This change need not wait for leases to expire, because the change of the setting below does.
             self.client
                 .change_bucket(bucket, |row| row.access.features |= feature as u8)
                 .await?;
         }
         let name = bucket_setting_name(bucket.settings.id, kind.name);
-        self.client.change_setting(&name, |_| document.map(Arc::from)).await?;
+        let set = self.client.change_setting(&name, |_| document.map(Arc::from));
+        if used_feature.is_some() {
+            // The feature's bit must hold everywhere, too. Both rows may wait for leases to expire, so they
+            // wait concurrently.
+            let confirm = Box::pin(self.client.change_bucket_access(bucket, |_| {}));
+            let (set, confirmed) = tokio::join!(set, confirm);
+            set.and(confirmed)?;
+        } else {
+            set.await?;
+        }
         Ok(())
     }
 

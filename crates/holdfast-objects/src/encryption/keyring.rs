@@ -198,7 +198,7 @@ impl EncryptionKeys {
                 stored.cloned()
             }
         };
-        // Both changes run concurrently, because each waits for leases to expire.
+        // Both changes run concurrently, because each may wait for leases to expire.
         let (stored, marked) = tokio::join!(
             self.client.change_setting(CLUSTER_KEYS, change),
             self.mark_default_key(before.is_none())

@@ -33,7 +33,7 @@ const POLL_MS: u64 = 30_000;
 const RETRIES_PER_DAY: u64 = 24;
 /// This many deletions run concurrently, so that they share disk syncs.
 const AT_ONCE: usize = 16;
-/// Must stay below the 2 s lease, or we could delete by rules that were just changed.
+/// How often a pass reads its rules from a majority. A node that is cut off stops deleting within this time.
 const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 
 const EXAMINED: &str = "holdfast_lifecycle_examined_total";
@@ -246,16 +246,18 @@ impl Pass {
 
     /// Returns whether the rules still hold.
     async fn confirm_rules(&mut self, backend: &Backend) -> BackendResult<bool> {
-        if self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
-            return Ok(true);
-        }
-        self.confirmed = Some(Instant::now());
         let (client, BucketRules { bucket, document }) = (&backend.client, &self.plan);
+        // Every step checks the leased rows, because a change may be answered at once.
+        let current = if self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
+            client.setting(&setting_of(bucket)).await?
+        } else {
+            self.confirmed = Some(Instant::now());
+            client.confirmed_setting(&setting_of(bucket)).await?
+        };
         // The pass has an old copy of the bucket's row. If tags were changed for the first time since, it would
         // judge by stale tags.
         let is_same = |row: Arc<Bucket>| row.access.features == bucket.access.features;
-        Ok(client.bucket(&bucket.name).await?.is_some_and(is_same)
-            && client.confirmed_setting(&setting_of(bucket)).await?.as_ref() == Some(document))
+        Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
     }
 
     fn note(&mut self, is_removed: BackendResult<bool>) {

@@ -21,7 +21,7 @@ use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
-use holdfast_core::types::ids::{ActorId, BucketId, ChunkId, ClusterId, NodeId, Position, RequestId};
+use holdfast_core::types::ids::{ActorId, BucketId, ChunkId, ClusterId, NodeId, Position, RequestId, Tick};
 use holdfast_core::types::place::{partition_of, shard_of, shard_position};
 use holdfast_core::types::repair::RepairReport;
 use holdfast_core::types::storage::{ChunkToken, Storage};
@@ -281,8 +281,8 @@ impl RequestHandler for SharedCore {
     }
 
     /// No gateway or other node can hold a lease, and this node's own copy is always current.
-    fn lease_wait(&self) -> Duration {
-        Duration::ZERO
+    async fn confirm_change(&self, _: &str, _: Tick) -> bool {
+        true
     }
 
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {

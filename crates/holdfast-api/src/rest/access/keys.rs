@@ -181,7 +181,7 @@ pub(crate) async fn remove_user(state: App, caller: By, id: Path<AccessKeyPath>)
 
 /// Replace the policy of an access key
 ///
-/// Takes two seconds. The policy then holds on every node and gateway.
+/// Once answered, the policy holds on every node and gateway.
 #[utoipa::path(
     put, path = "/v1/keys/{id}/policy", operation_id = "replace_key_policy", tag = "keys", params(AccessKeyPath),
     request_body(content = KeyRights, example = json!({"rights": ["read"], "buckets": ["photos"]})),

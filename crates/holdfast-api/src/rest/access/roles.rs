@@ -68,7 +68,7 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Ro
 
 /// Create or replace a role
 ///
-/// Takes two seconds. The change then also holds for temporary keys that were issued before.
+/// Once answered, the change also holds for temporary keys that were issued before.
 #[utoipa::path(
     put, path = "/v1/roles/{name}", operation_id = "set_role", tag = "keys", params(NameInPath), request_body = NewRole,
     responses((status = 200, description = "The role", body = RoleList), BadRequest, AnyConflict, WriteFaults)

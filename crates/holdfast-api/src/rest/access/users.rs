@@ -107,7 +107,7 @@ pub(crate) async fn read(
 
 /// Replace the quota of a user
 ///
-/// Takes two seconds. It then holds on every node and gateway. An empty object removes the quota. What the
+/// Once answered, it holds on every node and gateway. An empty object removes the quota. What the
 /// user stores beyond a new quota stays.
 #[utoipa::path(
     put, path = "/v1/users/{name}/quota", operation_id = "set_user_quota", tag = "keys", params(UserInPath),

@@ -112,7 +112,7 @@ pub(crate) async fn read(
 
 /// Replace a configuration of a bucket
 ///
-/// Takes two seconds. It then holds on every node and gateway. It makes no object public.
+/// Once answered, it holds on every node and gateway. It makes no object public.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/configurations/{kind}", operation_id = "replace_bucket_configuration",
     tag = "buckets", params(InBucket, OfKind),

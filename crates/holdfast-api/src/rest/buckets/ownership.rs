@@ -67,7 +67,7 @@ pub(crate) async fn read(
 
 /// Give a bucket to a user, or turn its ACLs or unsigned writes on or off
 ///
-/// Takes two seconds. The change then holds on every node and gateway.
+/// Once answered, the change holds on every node and gateway.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/ownership", operation_id = "change_bucket_ownership", tag = "buckets",
     params(InBucket), request_body(content = OwnershipChange, example = json!({"object_ownership": "ObjectWriter"})),
@@ -122,7 +122,7 @@ pub(crate) async fn read_defaults(State(app): App) -> ApiResult<SortedJson<Bucke
 /// Give new buckets ACLs, or none
 ///
 /// `ObjectWriter` and `BucketOwnerPreferred` turn ACLs on in buckets that are created later. Existing
-/// buckets stay as they are. Takes two seconds, and needs the admin token or the root key.
+/// buckets stay as they are. Needs the admin token or the root key.
 #[utoipa::path(
     put, path = "/v1/cluster/bucket-defaults", operation_id = "change_bucket_defaults", tag = "cluster",
     request_body(content = NewBucketDefaults, example = json!({"object_ownership": "ObjectWriter"})),

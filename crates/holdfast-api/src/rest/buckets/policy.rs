@@ -46,7 +46,7 @@ pub(crate) async fn read(
 
 /// Replace the policy of a bucket
 ///
-/// Takes two seconds. The policy then holds on every node and gateway. A public policy without
+/// Once answered, the policy holds on every node and gateway. A public policy without
 /// `confirm_public` is a 409 `would_be_public`.
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/policy", operation_id = "replace_bucket_policy", tag = "buckets",

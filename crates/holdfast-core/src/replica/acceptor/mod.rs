@@ -88,6 +88,10 @@ impl AcceptorIndex {
         self.unfinished.len()
     }
 
+    pub(crate) fn has_unfinished_in(&self, bucket: BucketId) -> bool {
+        self.unfinished.keys().any(|place| place.bucket == bucket)
+    }
+
     pub(crate) fn next_us(&self) -> Option<u64> {
         let check_us = (!self.unfinished.is_empty()).then_some(self.check_us);
         check_us

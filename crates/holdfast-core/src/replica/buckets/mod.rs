@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use crate::layout::N_ALL;
 use crate::registry::{N_DEFAULT, Registry};
+use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
 use crate::types::bucket::{BucketSettings, BucketState, Copies};
 use crate::types::ids::{BucketId, NodeId, ObjectKey, Partition, SYSTEM_BUCKET};
@@ -21,6 +22,7 @@ use crate::wire::message::Refusal;
 /// The registry as this node's rows hold it.
 pub(crate) struct RegistryCache {
     registry: Arc<Registry>,
+    history: RegistryHistory,
     /// How many rows of the registry could not be read in this run.
     entries_unreadable: u64,
     /// Rows of the registry that are damaged here, and are fetched from other members.
@@ -32,6 +34,14 @@ pub(crate) struct RegistryCache {
 impl RegistryCache {
     pub(crate) const fn registry(&self) -> &Arc<Registry> {
         &self.registry
+    }
+
+    pub(crate) const fn history(&self) -> &RegistryHistory {
+        &self.history
+    }
+
+    pub(crate) const fn is_damaged(&self) -> bool {
+        !self.entries_damaged.is_empty() || self.is_registry_cut
     }
 
     pub(crate) const fn entries_unreadable(&self) -> u64 {

@@ -8,9 +8,10 @@ use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
 use crate::registry::{Registry, RegistryEntry, system_settings};
+use crate::registry_history::RegistryHistory;
 use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
-use crate::types::ids::{BucketId, SYSTEM_BUCKET};
+use crate::types::ids::{BucketId, Dot, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, shard_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -33,13 +34,16 @@ impl Buckets<'_> {
             if !self.is_planted(Planted::HiddenEntryNotRequested) {
                 self.state.entries_damaged = read.entries_damaged;
             }
-            self.state.registry = read.registry;
+            (self.state.registry, self.state.history) = (read.registry, read.history);
         }
         let Some(newest) = record.visible() else { return };
         let body = self.io().storage.get(Space::Bodies, &place.body_key(newest.dot));
         let mut registry = (*self.state.registry).clone();
         match body.ok().flatten().and_then(|body| decode_entry(body).ok()) {
-            Some(entry) => registry.apply(entry),
+            Some(entry) => {
+                self.state.history.record(&entry.row_key(), newest.dot);
+                registry.apply(entry);
+            }
             None => {
                 self.state.entries_unreadable += 1;
                 if !self.state.entries_damaged.contains(place) {
@@ -56,7 +60,7 @@ impl Buckets<'_> {
 
     /// Whether damage may hide buckets from this node.
     pub(in crate::replica) const fn is_registry_damaged(&self) -> bool {
-        !self.state.entries_damaged.is_empty() || self.state.is_registry_cut
+        self.state.is_damaged()
     }
 
     /// Whether damage may be why this node does not know a bucket. It does not know either how many
@@ -85,11 +89,14 @@ impl RegistryCache {
         let settings = system_settings(config.layout.members().len());
         let place = Place::of(&settings, "", config.layout.partition_bits());
         let prefix = shard_prefix(place.partition, SYSTEM_BUCKET, place.shard);
-        let mut registry = Registry::default();
+        let (mut registry, mut history) = (Registry::default(), RegistryHistory::default());
         let mut damaged = Vec::new();
         let scanned = storage.scan(Space::Rows, &prefix, &after_prefix(prefix.clone()), &mut |key, row| {
             match read_entry(key, row, storage) {
-                Some(Some(entry)) => registry.apply(entry),
+                Some(Some((entry, dot))) => {
+                    history.record(&entry.row_key(), dot);
+                    registry.apply(entry);
+                }
                 Some(None) => {}
                 None => damaged.extend(Place::parse(key).map(|(place, _)| place)),
             }
@@ -101,6 +108,7 @@ impl RegistryCache {
         }
         Ok(Self {
             registry: Arc::new(registry),
+            history,
             entries_unreadable: damaged.len() as u64 + u64::from(is_cut),
             entries_damaged: damaged,
             is_registry_cut: is_cut,
@@ -110,12 +118,12 @@ impl RegistryCache {
 
 /// Decodes a row of the system bucket. `None`: it cannot be read. `Some(None)`: the entry was
 /// deleted.
-fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<RegistryEntry>> {
+fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<(RegistryEntry, Dot)>> {
     let (place, _) = Place::parse(key)?;
     let (_, record) = decode_row(row).ok()?;
     let Some(newest) = record.visible() else {
         return Some(None);
     };
     let body = storage.get(Space::Bodies, &place.body_key(newest.dot)).ok()??;
-    decode_entry(body).ok().map(Some)
+    decode_entry(body).ok().map(|entry| Some((entry, newest.dot)))
 }

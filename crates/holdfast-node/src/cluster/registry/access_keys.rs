@@ -7,7 +7,6 @@
 use holdfast_core::registry::{RegistryEntry, access_key_row_key};
 use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_core::wire::request::{ReadFault, WriteError};
-use tokio::time::sleep;
 
 use crate::clock::unix_ms;
 use crate::cluster::secrets::ROOT_KEY_SETTING;
@@ -31,8 +30,10 @@ impl ClusterClient {
         }
         let (lookups, row_key) = (&self.inner.lookups, access_key_row_key(id));
         let read = || self.clone().current_entry(row_key.clone());
+        let is_leased = self.is_leased(&row_key).await;
         let entry = match self.inner.handler.cached_entry(&row_key) {
-            CachedEntry::Known(known) => self.leased(&row_key, known).await?,
+            CachedEntry::Known(known) if is_leased => Some(known),
+            CachedEntry::Known(known) => self.leased_row(&row_key, known).await?,
             CachedEntry::Expired => lookups.known(&row_key, read()).await?,
             CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) => {
                 lookups.unknown(&row_key, read()).await?
@@ -83,7 +84,7 @@ impl ClusterClient {
         let key = key_in(changed.entry.as_ref());
         // We wait even if another request made the change, because older leases may still be running.
         if key.is_some() {
-            sleep(self.inner.handler.lease_wait()).await;
+            self.await_holders(&access_key_row_key(id), changed.tick).await;
         }
         Ok(key)
     }
@@ -137,8 +138,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::RootKey;
-    use crate::cluster::registry::leases::LEASE;
-    use crate::cluster::{ClusterClientConfig, ClusterSize, RequestHandler};
+    use crate::cluster::{ClusterClientConfig, ClusterSize, LEASE, RequestHandler};
 
     /// A gateway that learnt a key a second ago, before a cluster that does not answer.
     struct Gateway {

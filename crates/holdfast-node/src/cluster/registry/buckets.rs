@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
 use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict};
-use holdfast_core::types::ids::{NodeId, RequestId};
+use holdfast_core::types::ids::{NodeId, RequestId, Tick};
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
 
-use super::leases::Lease;
 use crate::clock::unix_ms;
 use crate::cluster::registry::{ChangedEntry, unread};
 use crate::cluster::requests::WRITE_DEADLINE_MS;
@@ -85,13 +84,12 @@ impl ClusterClient {
 
     async fn known_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
         let row_key = bucket_row_key(name);
-        let known = self.registry().bucket(name).cloned();
-        match known {
-            Some(bucket) if self.inner.leases.of(&row_key) != Lease::Fresh => {
-                let known = RegistryEntry::Bucket(Bucket::clone(&bucket));
-                Ok(existing(self.leased(&row_key, known).await?.as_ref()))
-            }
-            known => Ok(known),
+        if self.is_leased(&row_key).await {
+            return Ok(self.registry().bucket(name).cloned());
+        }
+        match self.inner.handler.cached_entry(&row_key) {
+            CachedEntry::Known(known) => Ok(existing(self.leased_row(&row_key, known).await?.as_ref())),
+            CachedEntry::Expired | CachedEntry::Unknown => Ok(None),
         }
     }
 
@@ -99,7 +97,7 @@ impl ClusterClient {
         let (mut row, _) = self.read_entry(bucket_row_key(name)).await?;
         if let Some(bucket) = existing(row.entry())
             && bucket.state == BucketState::Deleting
-            && row.modified_ms + DELETION_STALLED_MS < unix_ms()
+            && row.tick.millis() + DELETION_STALLED_MS < unix_ms()
         {
             // The row, which is read again, has the outcome of the deletion.
             let _ = self.delete_bucket(&bucket).await;
@@ -141,6 +139,7 @@ impl ClusterClient {
             entry,
             is_written,
             coordinator,
+            ..
         } = changed;
         let bucket = existing(entry.as_ref()).filter(|bucket| bucket.state == BucketState::Live);
         let bucket = bucket.ok_or(WriteError {
@@ -155,26 +154,35 @@ impl ClusterClient {
     }
 
     /// Changes who may use a bucket. `change` is called again if another change comes first. Returns
-    /// what the bucket has afterwards, once gateways have forgotten what it had before.
+    /// what the bucket has afterwards, once that holds everywhere.
     pub async fn change_bucket_access(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut BucketAccess) + Sync,
     ) -> Result<BucketAccess, WriteError> {
-        let stored = self.change_bucket(bucket, |row| change(&mut row.access)).await?;
+        let (stored, tick) = self.change_bucket_row(bucket, |row| change(&mut row.access)).await?;
         if stored.settings.version > 1 {
-            tokio::time::sleep(self.inner.handler.lease_wait()).await;
+            self.await_holders(&bucket_row_key(&bucket.name), tick).await;
         }
         Ok(stored.access.clone())
     }
 
-    /// Updates a bucket's registry row. It does not wait for leases to expire, so other servers may still
-    /// use their cached row after it returns.
+    /// Updates a bucket's registry row. It does not wait for the holders of leases, so other servers may
+    /// still use their cached row after it returns.
     pub async fn change_bucket(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut Bucket) + Sync,
     ) -> Result<Arc<Bucket>, WriteError> {
+        Ok(self.change_bucket_row(bucket, change).await?.0)
+    }
+
+    /// Returns the bucket as it is afterwards, and the tick of its last write.
+    async fn change_bucket_row(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut Bucket) + Sync,
+    ) -> Result<(Arc<Bucket>, Tick), WriteError> {
         let same =
             |entry: Option<&RegistryEntry>| existing(entry).filter(|stored| stored.settings.id == bucket.settings.id);
         let replace = |entry: Option<&RegistryEntry>| {
@@ -187,10 +195,11 @@ impl ClusterClient {
             is_changed.then_some(RegistryEntry::Bucket(changed))
         };
         let changed = self.change_entry(bucket_row_key(&bucket.name), &replace).await?;
-        same(changed.entry.as_ref()).ok_or(WriteError {
+        let stored = same(changed.entry.as_ref()).ok_or(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::BucketDeleted,
-        })
+        })?;
+        Ok((stored, changed.tick))
     }
 
     /// Deletes a bucket that holds no object and no open upload. Returns the node that coordinated
@@ -202,16 +211,16 @@ impl ClusterClient {
         // The deletion is spawned, so that a client that disconnects does not leave the bucket closed.
         let task = tokio::spawn(async move {
             loop {
+                let sent_at = Instant::now();
                 let answer = client
                     .handle(RequestId(random_u128()), WRITE_DEADLINE_MS, deletion.request())
                     .await;
                 let answer = answer.ok_or(DeleteBucketFault::Read(ReadFault::Overloaded))?;
                 if let Some(result) = deletion.answered(answer) {
-                    client
-                        .inner
-                        .handler
-                        .note_entry(&RegistryEntry::Bucket(deletion.bucket().clone()), Instant::now());
+                    // A deletion that has failed may have read the row long before its last request.
                     if result.is_ok() {
+                        let entry = RegistryEntry::Bucket(deletion.bucket().clone());
+                        client.inner.handler.note_entry(&entry, sent_at);
                         tokio::spawn(client.clear_settings(id));
                     }
                     return result;

@@ -1,37 +1,145 @@
-//! Leases: how long a node or a gateway trusts a cached row of the registry (rule B4).
+//! Leases: how long a node or a gateway trusts its cached registry (rules B4, B7).
 //!
-//! A key, bucket or setting that is in use is read from a majority once a second, and is trusted for
-//! two. A change of rights waits that long before it answers. So from then on it also holds on
-//! gateways, and on a node that was frozen or unreachable during the change.
+//! One lease covers all rows, and requests renew it. A server that cannot get it, for example because
+//! its copy is behind or the nodes run an earlier release, leases each row in use by a read from a
+//! majority. A change is answered once all holders have confirmed it, or else once their leases have
+//! ended. So it also holds on a server that was frozen or unreachable meanwhile.
 //!
 //! **Weak**: where no majority answers, the cached row is used as it is. Otherwise the smaller
 //! side of a partition could take no writes (promise P2).
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_core::registry::{RegistryEntry, unwritten_entry};
 use holdfast_core::types::bucket::{BucketState, KeyState};
+use holdfast_core::types::ids::Tick;
 use parking_lot::{Mutex, RwLock};
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep_until, timeout, timeout_at};
 
 use super::lookups::EntryRead;
-use crate::cluster::{CachedEntry, ClusterClient};
+use crate::cluster::{CachedEntry, ClusterClient, LEASE};
 
-/// A row is trusted for this long after a majority was asked for it.
-pub(in crate::cluster) const LEASE: Duration = Duration::from_secs(2);
+/// How long requests wait for the lease of the registry before they read their rows instead.
+const RENEWAL_WAIT: Duration = Duration::from_millis(100);
+/// The pause after a renewal has failed. It leaves time for a second attempt before the lease ends.
+const RETRY_AFTER: Duration = Duration::from_millis(400);
+/// An older lease is renewed before it is passed on, so that its next holder can use it for a while.
+const RENEWED_TO_PASS_ON: Duration = Duration::from_millis(500);
+/// An older lease is not passed on, because its next holder would ask again at once.
+const PASSED_ON_AGE_MAX: Duration = Duration::from_millis(750);
 /// How long a request waits for a majority to confirm a row. A gateway tries a second node sooner.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
-/// Expired leases are evicted once there are this many leases.
+/// Expired leases of rows are evicted once there are this many.
 const LEASES_TIDIED_FROM: usize = 10_000;
 
+/// What leases have cost this server since it started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaseStats {
+    /// Cached rows that were read from a majority, because the lease of the registry did not cover them.
+    pub row_reads: u64,
+    /// Changes that all holders of a lease confirmed.
+    pub changes_confirmed: u64,
+    /// Changes that waited for the leases to end.
+    pub changes_delayed: u64,
+}
+
 impl ClusterClient {
-    /// Returns the given entry while its lease lasts, and otherwise reads its row from a majority.
-    pub(in crate::cluster) async fn leased(&self, row_key: &str, known: RegistryEntry) -> EntryRead {
+    /// Whether the lease of the registry covers this row. The caller must take the row from the cache
+    /// afterwards: one that it took before may be older than the lease.
+    pub(in crate::cluster) async fn is_leased(&self, row_key: &str) -> bool {
+        let lease = self.registry_lease();
+        if lease != Lease::Fresh {
+            self.begin_renewal();
+        }
+        // The future is boxed, or else that of every request would grow by the size of a timer.
+        (lease != Lease::Ended || Box::pin(self.await_lease()).await) && self.inner.handler.is_covered(row_key)
+    }
+
+    fn registry_lease(&self) -> Lease {
+        Lease::since(self.inner.handler.lease_start())
+    }
+
+    /// Renews the lease in the background, unless a renewal is running or has just failed.
+    fn begin_renewal(&self) {
+        let now = Instant::now();
+        if self.inner.leases.renewal.send_if_modified(|renewal| renewal.begin(now)) {
+            let client = self.clone();
+            tokio::spawn(async move {
+                let outcome = if client.inner.handler.renew_lease().await {
+                    Renewal::Idle
+                } else {
+                    Renewal::Failed { at: Instant::now() }
+                };
+                client.inner.leases.renewal.send_replace(outcome);
+            });
+        }
+    }
+
+    async fn await_lease(&self) -> bool {
+        let renewal = *self.inner.leases.renewal.borrow();
+        if let Renewal::Running {
+            awaited_until: Some(until),
+        } = renewal
+        {
+            let _ = timeout_at(until.into(), self.await_renewal()).await;
+        }
+        self.registry_lease() != Lease::Ended
+    }
+
+    async fn await_renewal(&self) {
+        let mut renewal = self.inner.leases.renewal.subscribe();
+        let _ = renewal
+            .wait_for(|renewal| !matches!(renewal, Renewal::Running { .. }))
+            .await;
+    }
+
+    /// The start of this node's lease, for a member or gateway that asks for the rest of it.
+    pub(crate) async fn lease_to_pass_on(&self) -> Option<Instant> {
+        let younger_than = |age| self.inner.handler.lease_start().filter(|start| start.elapsed() < age);
+        if younger_than(RENEWED_TO_PASS_ON).is_none() {
+            self.begin_renewal();
+            self.await_renewal().await;
+        }
+        younger_than(PASSED_ON_AGE_MAX)
+    }
+
+    /// Returns once no server trusts a version of this row from before the write with this tick.
+    pub(in crate::cluster) async fn await_holders(&self, row_key: &str, tick: Tick) {
+        let (leases, ended_at) = (&self.inner.leases, tokio::time::Instant::now() + LEASE);
+        if timeout_at(ended_at, self.inner.handler.confirm_change(row_key, tick)).await == Ok(true) {
+            leases.changes_confirmed.fetch_add(1, Ordering::Relaxed);
+        } else {
+            sleep_until(ended_at).await;
+            leases.changes_delayed.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Keeps later requests from using any read of this row that began before now.
+    pub(crate) fn forget_reads(&self, row_key: &str) {
+        self.inner.lookups.forget(row_key);
+        self.inner.anonymous_lookups.forget(row_key);
+    }
+
+    /// What leases have cost this server since it started.
+    #[must_use]
+    pub fn lease_stats(&self) -> LeaseStats {
+        let leases = &self.inner.leases;
+        LeaseStats {
+            row_reads: leases.row_reads.load(Ordering::Relaxed),
+            changes_confirmed: leases.changes_confirmed.load(Ordering::Relaxed),
+            changes_delayed: leases.changes_delayed.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Returns the given entry while the lease of its row lasts, and otherwise reads the row from a majority.
+    pub(in crate::cluster) async fn leased_row(&self, row_key: &str, known: RegistryEntry) -> EntryRead {
         let lookups = &self.inner.lookups;
         // The future is boxed, or else that of every request would grow by the size of a read.
         let confirm = |known| Box::pin(self.clone().confirm(known));
-        match self.inner.leases.of(row_key) {
+        match self.inner.leases.of_row(row_key) {
             Lease::Fresh => Ok(Some(known)),
             Lease::Ending => {
                 lookups.refresh(row_key, confirm(known.clone()));
@@ -52,9 +160,10 @@ impl ClusterClient {
         })
     }
 
-    /// Reads a known entry again, and renews its lease if it has not changed.
+    /// Reads a known entry again, and renews the lease of its row if it has not changed.
     async fn confirm(self, known: RegistryEntry) -> EntryRead {
         let (leases, row_key, asked_at) = (&self.inner.leases, known.row_key(), Instant::now());
+        leases.row_reads.fetch_add(1, Ordering::Relaxed);
         match timeout(CONFIRMATION_WAIT, self.clone().current_entry(row_key.clone())).await {
             Ok(Ok(current)) => {
                 leases.waive_until(None);
@@ -80,30 +189,69 @@ impl ClusterClient {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cluster) enum Lease {
+enum Lease {
     Fresh,
-    /// The row may be used while it is read again.
+    /// The lease may be used while it is renewed.
     Ending,
     Ended,
 }
 
+impl Lease {
+    fn since(start: Option<Instant>) -> Self {
+        match start.map(|start| start.elapsed()) {
+            Some(age) if age < LEASE / 2 => Self::Fresh,
+            Some(age) if age < LEASE => Self::Ending,
+            _ => Self::Ended,
+        }
+    }
+}
+
+/// The state of the renewal of the registry's lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Renewal {
+    #[default]
+    Idle,
+    Running {
+        /// Requests without a lease wait until then. They do not wait for a retry, which is likely to fail too.
+        awaited_until: Option<Instant>,
+    },
+    Failed {
+        at: Instant,
+    },
+}
+
+impl Renewal {
+    /// Returns whether the caller is to renew the lease.
+    fn begin(&mut self, now: Instant) -> bool {
+        let awaited_until = match *self {
+            Self::Idle => Some(now + RENEWAL_WAIT),
+            Self::Failed { at } if now >= at + RETRY_AFTER => None,
+            Self::Running { .. } | Self::Failed { .. } => return false,
+        };
+        *self = Self::Running { awaited_until };
+        true
+    }
+}
+
 #[derive(Default)]
-pub(in crate::cluster) struct RowLeases {
-    /// For each row in use: when the majority that confirmed it was asked.
+pub(in crate::cluster) struct Leases {
+    renewal: watch::Sender<Renewal>,
+    /// For each row with a lease of its own: when the majority that confirmed it was asked.
     confirmed: RwLock<HashMap<String, Instant>>,
     /// After a timeout, no request waits for a majority before this time. One time serves all rows,
     /// or a request would wait once for its key and once more for its bucket.
     waived_until: Mutex<Option<Instant>>,
+    row_reads: AtomicU64,
+    changes_confirmed: AtomicU64,
+    changes_delayed: AtomicU64,
 }
 
-impl RowLeases {
-    pub(in crate::cluster) fn of(&self, row_key: &str) -> Lease {
-        let confirmed = self.confirmed.read();
-        match confirmed.get(row_key).map(Instant::elapsed) {
-            Some(age) if age < LEASE / 2 => Lease::Fresh,
-            Some(age) if age < LEASE => Lease::Ending,
-            _ if *self.waived_until.lock() > Some(Instant::now()) => Lease::Ending,
-            _ => Lease::Ended,
+impl Leases {
+    fn of_row(&self, row_key: &str) -> Lease {
+        let asked_at = self.confirmed.read().get(row_key).copied();
+        match Lease::since(asked_at) {
+            Lease::Ended if *self.waived_until.lock() > Some(Instant::now()) => Lease::Ending,
+            lease => lease,
         }
     }
 
@@ -122,5 +270,21 @@ impl RowLeases {
 
     fn waive_until(&self, time: Option<Instant>) {
         *self.waived_until.lock() = time;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_renewal_runs_at_a_time_and_no_request_waits_for_a_retry() {
+        let (mut renewal, now) = (Renewal::Idle, Instant::now());
+        assert!(renewal.begin(now) && !renewal.begin(now + LEASE));
+        let awaited_until = Some(now + RENEWAL_WAIT);
+        assert_eq!(renewal, Renewal::Running { awaited_until });
+        renewal = Renewal::Failed { at: now };
+        assert!(!renewal.begin(now) && renewal.begin(now + RETRY_AFTER));
+        assert_eq!(renewal, Renewal::Running { awaited_until: None });
     }
 }

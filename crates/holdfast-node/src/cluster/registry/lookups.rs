@@ -21,6 +21,8 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::cluster::LEASE;
+
 /// Unknown ids read at a time. A key is unknown here only once, so few reads are needed, and
 /// made-up ids cannot cause more.
 const UNKNOWN_READ_MAX: usize = 16;
@@ -28,8 +30,8 @@ const UNKNOWN_READ_MAX: usize = 16;
 const UNKNOWN_MAX: usize = 256;
 /// How long an id waits for its turn. Reads take milliseconds, so a longer wait would not end.
 const TURN_MAX_WAIT: Duration = Duration::from_secs(2);
-/// How long a missing key is remembered. It spares the cluster a client that keeps using a deleted
-/// key. A change of rights waits longer, so a bucket that was made public is found.
+/// How long a missing key is remembered after its read began. It spares the cluster a client that keeps
+/// using a deleted key. It must stay below the lease, so that a bucket that was made public is found.
 const MISSING_FOR: Duration = Duration::from_secs(1);
 /// Missing keys that are remembered.
 const MISSING_MAX: usize = 1_024;
@@ -53,11 +55,13 @@ struct Inner {
 
 #[derive(Default)]
 struct LookupState {
-    /// Reads in progress, which further clients join. Once all its clients have gone, a read has
-    /// ended and left its id here.
-    readings: BTreeMap<String, WeakShared<Reading>>,
+    /// Reads in progress, which further clients join, and when each began. Once all its clients have
+    /// gone, a read has ended and left its id here.
+    readings: BTreeMap<String, (WeakShared<Reading>, Instant)>,
     /// The negative cache: ids without a key, each with its expiry.
     missing: BTreeMap<String, Instant>,
+    /// When a change was last reported. What an earlier read found missing may exist now.
+    forgotten_at: Option<Instant>,
 }
 
 impl Default for RowLookups {
@@ -101,13 +105,25 @@ impl RowLookups {
         }
         let (lookups, name) = (self.clone(), id.to_owned());
         let (reading, _) = self.join_or_start(id, async move {
-            let found = lookups.in_turn(read).await;
-            if matches!(found, Ok(None)) {
-                lookups.note_missing(name);
-            }
-            found
+            let read_and_note = async {
+                let asked_at = Instant::now();
+                let found = read.await;
+                if matches!(found, Ok(None)) {
+                    lookups.note_missing(name, asked_at);
+                }
+                found
+            };
+            lookups.in_turn(read_and_note).await
         });
         reading.await
+    }
+
+    /// Forgets what earlier reads say about a row that has changed. Their clients still get their results.
+    pub(in crate::cluster) fn forget(&self, id: &str) {
+        let mut state = self.0.state.lock();
+        state.readings.remove(id);
+        state.missing.remove(id);
+        state.forgotten_at = Some(Instant::now());
     }
 
     async fn in_turn(&self, read: impl Future<Output = EntryRead>) -> EntryRead {
@@ -128,13 +144,15 @@ impl RowLookups {
         read: impl Future<Output = EntryRead> + Send + 'static,
     ) -> (Shared<Reading>, bool) {
         let mut state = self.0.state.lock();
-        if let Some(reading) = state.readings.get(id).and_then(WeakShared::upgrade) {
+        // A read that is older than a lease may have missed a change that is answered by now.
+        let recent = state.readings.get(id).filter(|(_, began)| began.elapsed() < LEASE);
+        if let Some(reading) = recent.and_then(|(reading, _)| reading.upgrade()) {
             return (reading, false);
         }
-        state.readings.retain(|_, reading| reading.upgrade().is_some());
+        state.readings.retain(|_, (reading, _)| reading.upgrade().is_some());
         let reading = read.boxed().shared();
         if let Some(to_join) = reading.downgrade() {
-            state.readings.insert(id.to_owned(), to_join);
+            state.readings.insert(id.to_owned(), (to_join, Instant::now()));
         }
         (reading, true)
     }
@@ -144,15 +162,15 @@ impl RowLookups {
         self.0.state.lock().missing.get(id).is_some_and(|until| now < *until)
     }
 
-    fn note_missing(&self, id: String) {
+    fn note_missing(&self, id: String, asked_at: Instant) {
         let now = Instant::now();
         let mut state = self.0.state.lock();
         if state.missing.len() >= MISSING_MAX {
             state.missing.retain(|_, until| now < *until);
         }
         // A client that makes up this many ids uses none of them twice.
-        if state.missing.len() < MISSING_MAX {
-            state.missing.insert(id, now + MISSING_FOR);
+        if state.missing.len() < MISSING_MAX && state.forgotten_at < Some(asked_at) {
+            state.missing.insert(id, asked_at + MISSING_FOR);
         }
     }
 }
@@ -219,6 +237,32 @@ mod tests {
         drop(waiting.pop());
         let [next] = next;
         assert_eq!(next.await, Err(ReadFault::Damaged), "it had its turn");
+    }
+
+    /// A change can be answered within milliseconds, while an earlier read is still in flight.
+    #[tokio::test]
+    async fn no_read_from_before_a_change_serves_a_later_request() {
+        let lookups = RowLookups::default();
+        let (end, mut ended) = watch::channel(());
+        let slow_read = async move {
+            let _ = ended.changed().await;
+            Ok(None)
+        };
+        let mut earlier = [lookups.unknown("slow", slow_read).boxed()];
+        begin(&mut earlier).await;
+        assert_eq!(lookups.unknown("missing", async { Ok(None) }).await, Ok(None));
+        let damaged = || async { Err(ReadFault::Damaged) };
+        for id in ["slow", "missing"] {
+            lookups.forget(id);
+            assert_eq!(
+                lookups.unknown(id, damaged()).now_or_never(),
+                Some(Err(ReadFault::Damaged))
+            );
+        }
+        drop(end);
+        let [earlier] = earlier;
+        assert_eq!(earlier.await, Ok(None));
+        assert_eq!(lookups.unknown("slow", damaged()).await, Err(ReadFault::Damaged));
     }
 
     #[tokio::test]

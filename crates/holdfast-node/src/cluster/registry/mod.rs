@@ -16,7 +16,7 @@ use std::time::Instant;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use holdfast_core::registry::{RegistryEntry, system_settings, unwritten_entry};
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::{NodeId, RequestId};
+use holdfast_core::types::ids::{NodeId, RequestId, Tick};
 use holdfast_core::wire::registry_change::{CHANGE_ATTEMPTS_MAX, RegistryRow};
 use holdfast_core::wire::request::{
     GetOutcome, List, PageEntry, Put, PutOutcome, ReadFault, StateChange, WriteError, WriteFault,
@@ -35,6 +35,8 @@ pub(in crate::cluster) struct ChangedEntry {
     pub(in crate::cluster) entry: Option<RegistryEntry>,
     /// False: the change left the row as it was.
     pub(in crate::cluster) is_written: bool,
+    /// The tick of the row's last write.
+    pub(in crate::cluster) tick: Tick,
     /// The node that coordinated the last request.
     pub(in crate::cluster) coordinator: NodeId,
 }
@@ -125,15 +127,18 @@ impl ClusterClient {
                 return Ok(ChangedEntry {
                     entry: row.entry().cloned(),
                     is_written: false,
+                    tick: row.tick,
                     coordinator,
                 });
             };
+            let sent_at = Instant::now();
             match self.replace_entry(&row, &entry).await {
-                Ok(PutOutcome { coordinator, .. }) => {
-                    self.inner.handler.note_entry(&entry, Instant::now());
+                Ok(PutOutcome { coordinator, dot, .. }) => {
+                    self.inner.handler.note_entry(&entry, sent_at);
                     return Ok(ChangedEntry {
                         entry: Some(entry),
                         is_written: true,
+                        tick: dot.tick,
                         coordinator,
                     });
                 }

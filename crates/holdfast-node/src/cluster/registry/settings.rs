@@ -10,15 +10,18 @@ use holdfast_core::wire::request::{ReadFault, WriteError};
 use crate::cluster::{CachedEntry, ClusterClient};
 
 impl ClusterClient {
-    /// The value of a setting. A name in use costs a read from a majority once a second, so
-    /// unauthenticated clients must not choose the name.
+    /// The value of a setting. A name can cost a read from a majority, and memory in a gateway, so
+    /// unauthenticated clients must not choose it.
     pub async fn setting(&self, name: &str) -> Result<Option<Arc<str>>, ReadFault> {
         let row_key = setting_row_key(name);
-        let entry = if let CachedEntry::Known(known) = self.inner.handler.cached_entry(&row_key) {
-            self.leased(&row_key, known).await?
-        } else {
-            let read = self.clone().current_entry(row_key.clone());
-            self.inner.lookups.known(&row_key, read).await?
+        let is_leased = self.is_leased(&row_key).await;
+        let entry = match self.inner.handler.cached_entry(&row_key) {
+            CachedEntry::Known(known) if is_leased => Some(known),
+            CachedEntry::Known(known) => self.leased_row(&row_key, known).await?,
+            CachedEntry::Expired | CachedEntry::Unknown => {
+                let read = self.clone().current_entry(row_key.clone());
+                self.inner.lookups.known(&row_key, read).await?
+            }
         };
         Ok(value_in(entry.as_ref()).cloned())
     }
@@ -67,7 +70,7 @@ impl ClusterClient {
         let changed = self.change_entry(setting_row_key(name), &replace).await?;
         // We wait even if another request made the change, because older leases may still be running.
         if changed.entry.is_some() {
-            tokio::time::sleep(self.inner.handler.lease_wait()).await;
+            self.await_holders(&setting_row_key(name), changed.tick).await;
         }
         Ok(value_in(changed.entry.as_ref()).cloned())
     }

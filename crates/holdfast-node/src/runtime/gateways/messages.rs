@@ -5,6 +5,7 @@
 //! row to a gateway, and no reply can miss the filter.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::node::Input;
@@ -24,7 +25,9 @@ use crate::clock::unix_s;
 use crate::cluster::{SecretAnswer, is_withheld};
 use crate::gateway::registry_filter;
 use crate::gateway::secret_messages::{QuestionMessage, encode_answer, is_secret_message};
+use crate::lease_protocol::is_lease_message;
 use crate::peer::Hello;
+use crate::runtime::leases::Requester;
 use crate::runtime::{Inner, RunningNode};
 
 /// Questions and registry requests of all gateways at a time. Further ones are dropped, and their
@@ -37,6 +40,9 @@ impl Inner {
         let undecodable = |error: &dyn std::fmt::Debug| {
             warn!(%gateway, ?error, "ignored a message that cannot be decoded; run gateway and nodes in the same version");
         };
+        if is_lease_message(&head) {
+            return self.receive_lease_message(gateway, Requester::Gateway, &head);
+        }
         if is_secret_message(&head) {
             return match QuestionMessage::decode(&head) {
                 Ok(message) => self.spawn_for_gateway(|node| node.answer_question(gateway, message)),
@@ -49,6 +55,8 @@ impl Inner {
         };
         match &envelope.message {
             Message::Forward { request, .. } if registry_filter::concerns_registry(&request.what) => {
+                // The gateway will trust what it reads, so changes must be reported to it (rule B4).
+                self.leases.holders.lock().add(gateway, Instant::now());
                 self.spawn_for_gateway(|node| node.serve_registry(*hello, envelope));
             }
             // A gateway may forward client requests, answer a home that asks whether a write is

@@ -18,6 +18,7 @@ use holdfast_core::node::RoundStats;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
+use holdfast_node::cluster::LeaseStats;
 use holdfast_objects::access::Caller;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
@@ -58,6 +59,7 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
     write_load(&mut page, &view);
+    write_leases(&mut page, app.backend.client.lease_stats());
     let repair = app.backend.server.node().map(|node| node.repair_report());
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
     if let Some(node) = app.backend.server.node() {
@@ -201,6 +203,24 @@ fn write_load(page: &mut MetricsPage, view: &ClusterView) {
         "holdfast_overload_refused",
         "Requests refused because of overload, since the start.",
         load.refused,
+    );
+}
+
+fn write_leases(page: &mut MetricsPage, leases: LeaseStats) {
+    page.single(
+        "holdfast_registry_row_reads_total",
+        "Cached buckets, keys and settings that were read from a majority for want of the registry's lease.",
+        leases.row_reads,
+    );
+    page.single(
+        "holdfast_registry_changes_confirmed_total",
+        "Changes of rights and settings through this server that all nodes and gateways confirmed.",
+        leases.changes_confirmed,
+    );
+    page.single(
+        "holdfast_registry_changes_delayed_total",
+        "Changes of rights and settings through this server that waited 2 s for a node or gateway.",
+        leases.changes_delayed,
     );
 }
 

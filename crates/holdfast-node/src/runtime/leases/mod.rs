@@ -1,0 +1,136 @@
+//! A node's part in the lease of the registry (rules B4, B7).
+//!
+//! `renew` gets the lease and passes it on. `confirm` lets a change be answered before the leases
+//! end, and `holders` knows whom it has to ask. This file hands them the messages.
+//!
+//! **Invariant**: a lost, late or refused message costs only time. The server then reads its rows from
+//! a majority, and a change waits for the leases to end. The model `leases` checks the rules.
+
+mod confirm;
+mod holders;
+mod renew;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use holdfast_core::types::ids::NodeId;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tracing::warn;
+
+use crate::cluster::LEASE;
+use crate::lease_protocol::{LEASES_LEVEL, LeaseCalls, LeaseMessage, LeaseReply, LeaseRequest};
+use crate::peer::{Hello, SendOutcome};
+use crate::runtime::{Inner, RunningNode};
+use holders::LeaseHolders;
+
+/// Requests about leases that are served at a time. Further ones are dropped.
+const REQUESTS_MAX: usize = 4_096;
+
+pub(super) struct NodeLeases {
+    /// This node's registry has every change that was chosen before this time.
+    pub(super) start: RwLock<Option<Instant>>,
+    pub(super) holders: Mutex<LeaseHolders>,
+    /// The members that know these messages, as of their last greeting.
+    upgraded: Mutex<BTreeSet<NodeId>>,
+    calls: LeaseCalls,
+    requests: Arc<Semaphore>,
+}
+
+/// The kind of server that has sent a request.
+#[derive(Clone, Copy)]
+pub(super) enum Requester {
+    Member,
+    Gateway,
+}
+
+impl NodeLeases {
+    /// `has_run_before`: an earlier run of this node may have passed on leases.
+    pub(super) fn new(has_run_before: bool) -> Self {
+        let mut holders = LeaseHolders::default();
+        if has_run_before {
+            holders.lose_track(Instant::now());
+        }
+        Self {
+            start: RwLock::default(),
+            holders: Mutex::new(holders),
+            upgraded: Mutex::default(),
+            calls: LeaseCalls::default(),
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+        }
+    }
+
+    pub(super) fn note_hello(&self, member: &Hello) {
+        let mut upgraded = self.upgraded.lock();
+        if member.format_levels.1 >= LEASES_LEVEL {
+            upgraded.insert(member.node);
+        } else {
+            upgraded.remove(&member.node);
+        }
+    }
+
+    fn is_upgraded(&self, member: NodeId) -> bool {
+        self.upgraded.lock().contains(&member)
+    }
+}
+
+impl Inner {
+    pub(super) fn receive_lease_message(self: &Arc<Self>, from: NodeId, requester: Requester, head: &[u8]) {
+        match LeaseMessage::decode(head) {
+            Ok(LeaseMessage::Reply(number, reply)) => self.leases.calls.deliver(from, number, reply),
+            Ok(LeaseMessage::Request(number, request)) => {
+                if let (Some(node), Ok(permit)) = (self.running(), self.leases.requests.clone().try_acquire_owned()) {
+                    tokio::spawn(async move {
+                        let reply = timeout(LEASE, node.serve_lease_request(from, requester, request)).await;
+                        let reply = reply.ok().flatten().unwrap_or(LeaseReply::Refused);
+                        node.inner
+                            .send_lease_message(from, LeaseMessage::Reply(number, reply).encode());
+                        drop(permit);
+                    });
+                }
+            }
+            Err(_) => warn!(%from, "ignored a message about leases that cannot be decoded; upgrade this node"),
+        }
+    }
+
+    fn send_lease_message(&self, to: NodeId, head: Vec<u8>) -> SendOutcome {
+        let peers = self.peers.get();
+        peers.map_or(SendOutcome::Down, |peers| peers.send(to, head, Bytes::new()))
+    }
+
+    async fn call_server(&self, to: NodeId, request: LeaseRequest) -> LeaseReply {
+        let send = |head| self.send_lease_message(to, head);
+        self.leases.calls.call(to, request, send).await
+    }
+}
+
+impl RunningNode {
+    /// `None`: the request is refused.
+    async fn serve_lease_request(
+        &self,
+        from: NodeId,
+        requester: Requester,
+        request: LeaseRequest,
+    ) -> Option<LeaseReply> {
+        let confirmed = |is_confirmed: bool| is_confirmed.then_some(LeaseReply::Confirmed);
+        match (requester, request) {
+            (Requester::Member, LeaseRequest::Vouch(stamp)) => self.inner.vouch(stamp).map(LeaseReply::Vouched),
+            (Requester::Member, LeaseRequest::Share(stamp)) => {
+                self.share_with_member(stamp).await.map(LeaseReply::Granted)
+            }
+            (Requester::Member, LeaseRequest::Confirm(stamp, row_key, tick)) => {
+                confirmed(self.inner.confirm_here(stamp, &row_key, tick).await)
+            }
+            (Requester::Gateway, LeaseRequest::ShareWithGateway(since)) => {
+                self.share_with_gateway(from, since).await.map(LeaseReply::Granted)
+            }
+            (Requester::Gateway, LeaseRequest::ConfirmEverywhere(row_key, tick)) => {
+                confirmed(self.inner.confirm_everywhere(&row_key, tick).await)
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Renews a node's lease of the registry, and passes the rest of it on (rule B7).
+//!
+//! A node has the lease once its registry includes those of a majority. If each node asked a majority,
+//! the cluster's messages would grow with the square of its members. So only the first member that is up
+//! does, and the others ask it for the rest of its lease. That member has no authority: whoever gets
+//! no lease from it asks a majority itself.
+
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use holdfast_core::layout::{Layout, LayoutStamp, N_ALL};
+use holdfast_core::registry_history::RegistryDigest;
+use holdfast_core::types::ids::{NodeId, Partition};
+use holdfast_core::types::quorum::{QuorumState, Vote, majority};
+use tokio::time::{sleep, timeout};
+
+use crate::gateway::registry_filter::may_read;
+use crate::lease_protocol::{LeaseGrant, LeaseReply, LeaseRequest};
+use crate::runtime::{Inner, RunningNode};
+
+/// How long a node waits for the first member before it asks a majority.
+const SHARED_WITHIN: Duration = Duration::from_millis(200);
+/// How long it waits for a majority. Both timeouts together fit into the second half of a lease.
+const VOUCHED_WITHIN: Duration = Duration::from_millis(500);
+/// The pauses before a member is asked again. Registries differ while a change is in flight.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(40)];
+
+impl Inner {
+    /// Returns whether this node has a new lease.
+    pub(in crate::runtime) async fn renew_own_lease(&self) -> bool {
+        let layout = self.layout();
+        let mut start = None;
+        if let Some(first) = self.first_member_before_me(&layout) {
+            let shared = with_retries(|| self.lease_from_member(first, layout.stamp()));
+            start = timeout(SHARED_WITHIN, shared).await.ok().flatten();
+        }
+        if start.is_none() {
+            start = timeout(VOUCHED_WITHIN, self.lease_from_majority(&layout))
+                .await
+                .ok()
+                .flatten();
+        }
+        let mut own_start = self.leases.start.write();
+        *own_start = start.max(*own_start);
+        start.is_some()
+    }
+
+    /// All members use the same order, so their requests cannot form a cycle.
+    fn first_member_before_me(&self, layout: &Layout) -> Option<NodeId> {
+        let mut earlier = layout.voters().take_while(|member| *member != self.identity.node);
+        earlier.find(|member| self.leases.is_upgraded(*member) && self.lock_core().node.is_up(*member))
+    }
+
+    async fn lease_from_member(&self, member: NodeId, stamp: LayoutStamp) -> Option<Instant> {
+        let asked_at = Instant::now();
+        let LeaseReply::Granted(grant) = self.call_server(member, LeaseRequest::Share(stamp)).await else {
+            return None;
+        };
+        // During a lease from before this run, the last run may have confirmed a change and then lost it.
+        let start = asked_at.checked_sub(grant.age).filter(|start| *start >= self.started)?;
+        self.includes(grant.digest).then_some(start)
+    }
+
+    async fn lease_from_majority(&self, layout: &Layout) -> Option<Instant> {
+        let (asked_at, stamp) = (Instant::now(), layout.stamp());
+        let mut tally = layout.tally(Partition(0), N_ALL, majority);
+        let mut votes = FuturesUnordered::new();
+        for member in tally.homes().collect::<Vec<_>>() {
+            if member == self.identity.node || self.leases.is_upgraded(member) {
+                votes.push(async move { (member, with_retries(|| self.matching_digest(member, stamp)).await) });
+            } else {
+                tally.set(member, Vote::Down);
+            }
+        }
+        while tally.verdict() == QuorumState::Pending {
+            let (member, digest) = votes.next().await?;
+            tally.set(member, if digest.is_some() { Vote::Yes } else { Vote::No });
+        }
+        (tally.verdict() == QuorumState::Met).then_some(asked_at)
+    }
+
+    /// The digest for which a member vouches, if this node's registry includes it.
+    async fn matching_digest(&self, member: NodeId, stamp: LayoutStamp) -> Option<RegistryDigest> {
+        if member == self.identity.node {
+            return self.vouch(stamp);
+        }
+        match self.call_server(member, LeaseRequest::Vouch(stamp)).await {
+            LeaseReply::Vouched(digest) if self.includes(digest) => Some(digest),
+            _ => None,
+        }
+    }
+
+    fn includes(&self, digest: RegistryDigest) -> bool {
+        self.lock_core().node.registry_history().includes(digest)
+    }
+
+    pub(super) fn vouch(&self, stamp: LayoutStamp) -> Option<RegistryDigest> {
+        let node = &self.lock_core().node;
+        node.vouched_digest().filter(|_| node.layout().stamp() == stamp)
+    }
+}
+
+/// Both grants read the registry after the lease, because an earlier state may lack what the lease promises.
+impl RunningNode {
+    pub(super) async fn share_with_member(&self, stamp: LayoutStamp) -> Option<LeaseGrant> {
+        let start = self.client.lease_to_pass_on().await?;
+        let node = &self.inner.lock_core().node;
+        (node.layout().stamp() == stamp).then(|| LeaseGrant {
+            age: start.elapsed(),
+            digest: node.registry_history().digest(),
+            changed: None,
+        })
+    }
+
+    pub(super) async fn share_with_gateway(
+        &self,
+        gateway: NodeId,
+        since: Option<RegistryDigest>,
+    ) -> Option<LeaseGrant> {
+        self.inner.leases.holders.lock().add(gateway, Instant::now());
+        let start = self.client.lease_to_pass_on().await?;
+        let core = self.inner.lock_core();
+        let history = core.node.registry_history();
+        let changed = since.and_then(|since| history.changed_since(since));
+        Some(LeaseGrant {
+            age: start.elapsed(),
+            digest: history.digest(),
+            changed: changed.map(|row_keys| row_keys.filter(|key| may_read(key)).map(str::to_owned).collect()),
+        })
+    }
+}
+
+async fn with_retries<T, F: Future<Output = Option<T>>>(attempt: impl Fn() -> F) -> Option<T> {
+    for pause in RETRY_PAUSES {
+        if let Some(result) = attempt().await {
+            return Some(result);
+        }
+        sleep(pause).await;
+    }
+    attempt().await
+}
