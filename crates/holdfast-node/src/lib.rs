@@ -5,8 +5,7 @@
 //! the core.
 #![forbid(unsafe_code)]
 
-// Layer: memory, time, randomness and text.
-mod buffers;
+// Layer: time, randomness and text.
 pub mod clock;
 mod encoding;
 pub mod escape;

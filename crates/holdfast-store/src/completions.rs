@@ -3,13 +3,23 @@
 use std::fmt;
 
 use bytes::Bytes;
+use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, WriteSeq};
+
+/// A range of a chunk. What lies beyond the end of the chunk is cut off.
+#[derive(Clone, Copy, Debug)]
+pub struct ChunkSlice {
+    pub partition: Partition,
+    pub id: ChunkId,
+    pub from: u32,
+    pub length: u32,
+}
 
 /// Receives the results of the engine's own threads.
 ///
 /// The engine calls these methods from its threads, never from within a `Storage` method, and holds
 /// none of its locks meanwhile. So an implementation may lock the node and call any `Storage`
-/// method. Calls of one kind arrive in order. A thread does nothing else during a call, so long
+/// method. Syncs are reported in order, and so are the writes and removals of one chunk. A thread does nothing else during a call, so long
 /// work belongs on another thread.
 pub trait Completions: Send + Sync {
     /// Every batch up to `seq` is durable. The numbers rise, and most are skipped, because one sync
@@ -22,6 +32,15 @@ pub trait Completions: Send + Sync {
     /// A chunk read ended. `None`: there is no such chunk on this disk. Empty: the range is beyond
     /// the chunk's end.
     fn chunk_read(&self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>);
+
+    /// Offers a chunk read before the engine queues it. `true`: the receiver carries it out itself, which
+    /// lets it take a cached range without waiting for a thread of the engine.
+    ///
+    /// Unlike the others, this method is called from within `Storage::read_chunk`, so it must neither
+    /// lock the node nor wait.
+    fn take_chunk_read(&self, _token: ChunkToken, _range: ChunkSlice) -> bool {
+        false
+    }
 
     /// A removal of chunks ended. `Ok`: none of them can be read, and none returns after a crash
     /// once a later batch is durable. `Err`: some may be left.

@@ -19,9 +19,9 @@ use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
 use parking_lot::Mutex;
 
-use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, ChunkSlice, RemoveJob, SegmentFiles, WriteJob};
+use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{entry_range, header_of, recover};
-use crate::completions::Completions;
+use crate::completions::{ChunkSlice, Completions};
 use crate::data_dir::DataDir;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
@@ -135,8 +135,8 @@ impl Engine {
         })
     }
 
-    /// Reads a range of a chunk on this thread, if the page cache has it. The lookup in the index
-    /// may wait for the disk, as the read of any row may.
+    /// Reads a range of a chunk on this thread, if that needs no wait for the disk. An empty range is a hit
+    /// if the page cache has the byte at which it begins.
     #[must_use]
     pub fn read_cached(&self, range: ChunkSlice) -> CachedRead {
         self.shared.reader.read_cached(range)
@@ -279,7 +279,9 @@ impl Storage for Engine {
             from,
             length,
         };
-        self.read_in_background(range, move |result| completions.chunk_read(token, result));
+        if !completions.take_chunk_read(token, range) {
+            self.read_in_background(range, move |result| completions.chunk_read(token, result));
+        }
     }
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {

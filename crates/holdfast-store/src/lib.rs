@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 // Layer: what the engine takes and reports, and its access to files.
+pub mod buffers;
 mod completions;
 mod disk;
 mod open_error;
@@ -37,8 +38,9 @@ mod chunks;
 mod engine;
 pub mod memory;
 
-pub use chunks::{ALIGNMENT_BYTES, CachedRead, ChunkSlice, body_offset};
-pub use completions::{Completions, StoreFailure};
+pub use buffers::ALIGNMENT_BYTES;
+pub use chunks::{CachedRead, RANGE_BYTES, body_offset};
+pub use completions::{ChunkSlice, Completions, StoreFailure};
 pub use data_dir::store_exists;
 pub use engine::{Engine, Statistics};
 pub use gauge::DiskGauge;

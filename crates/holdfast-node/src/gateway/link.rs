@@ -19,6 +19,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault};
+use holdfast_store::buffers;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -26,7 +27,6 @@ use super::GatewayIdentity;
 use super::level_1::reply_for_old_node;
 use super::registry_lease::RegistryLease;
 use super::secret_messages::{QuestionMessage, RENEW_NOW, decode_answer, is_secret_message};
-use crate::buffers;
 use crate::clock::unix_ms;
 use crate::cluster::{ClusterSize, SecretAnswer, SecretQuestion};
 use crate::lease_protocol::is_lease_message;

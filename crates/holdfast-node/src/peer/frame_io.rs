@@ -1,8 +1,8 @@
 //! Reads and writes frames on a connection after its TLS handshake.
 //!
 //! The writer gathers small frames into full TLS records, and many records into one write. The
-//! reader reads large pieces, decrypts each record in place, and copies it once to the buffer of
-//! its message, while it is still in the cache.
+//! reader reads large pieces. It decrypts the records of a large payload straight into the payload's
+//! buffer, and all others in place, from where they are copied.
 //!
 //! **Invariants:** a reader holds at most one read buffer and one message within the limits of
 //! [`frame`](super::frame). [`FrameReader::next`] may be cancelled at any time and loses nothing.
@@ -14,8 +14,8 @@ use super::record::{
     self, CONTENT_BYTES_MAX, OpenedRecord, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RecordError, RecordOpener,
     RecordSealer,
 };
-use crate::buffers::BodyBuffer;
 use bytes::Bytes;
+use holdfast_store::buffers::BodyBuffer;
 use std::io;
 use std::ops::Range;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,8 +23,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// Bytes that are encrypted before they are handed to the kernel. Enough to make the cost of the
 /// system call small, few enough to be still in the cache when the kernel copies them.
-const WRITE_BYTES: usize = 128 << 10;
-/// Bytes read at a time from a connection that carries messages.
+const WRITE_BYTES: usize = 256 << 10;
+/// The most bytes read at a time from a connection that carries messages.
 pub const READ_BYTES: usize = 256 << 10;
 
 /// Capacity of the buffers that live as long as their connection. It is large enough that the
@@ -103,7 +103,7 @@ pub struct FrameWriter {
     /// Plain bytes that do not yet fill a record.
     plain: Vec<u8>,
     /// Records that wait to be written.
-    sealed: Vec<u8>,
+    sealed: BodyBuffer,
 }
 
 impl FrameWriter {
@@ -112,7 +112,7 @@ impl FrameWriter {
             stream,
             sealer,
             plain: Vec::new(),
-            sealed: Vec::with_capacity(ROOM_BYTES),
+            sealed: BodyBuffer::unpooled(ROOM_BYTES),
         }
     }
 
@@ -241,10 +241,9 @@ impl FrameReader {
         }
     }
 
-    /// Reads larger pieces from now on.
+    /// Lets the buffer grow when reads fill it, so that only busy connections cost memory.
     pub fn use_large_buffer(&mut self) {
         self.buffer.reserve_exact(ROOM_BYTES);
-        self.buffer.resize(READ_BYTES, 0);
     }
 
     /// Accepts no longer messages than this. For clients that are not authenticated yet.
@@ -271,6 +270,9 @@ impl FrameReader {
             0 => Err(WireError::Closed),
             bytes => {
                 self.unread.end += bytes;
+                if self.unread.end == self.buffer.len() && self.buffer.capacity() >= READ_BYTES {
+                    self.buffer.resize((2 * self.buffer.len()).min(READ_BYTES), 0);
+                }
                 Ok(())
             }
         }
@@ -288,6 +290,12 @@ impl FrameReader {
             };
             let record = self.unread.start..self.unread.start + found.end;
             self.unread.start = record.end;
+            if let Partial::Payload { header, payload, .. } = &mut self.partial {
+                let missing = header.payload_bytes - payload.len();
+                if self.opener.open_into(&self.buffer[record.clone()], payload, missing)? {
+                    continue;
+                }
+            }
             if let OpenedRecord::Data(bytes) = self.opener.open(&mut self.buffer[record.clone()])? {
                 let start = record.start + RECORD_HEADER_BYTES;
                 self.plain = start..start + bytes;

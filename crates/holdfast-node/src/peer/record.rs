@@ -6,6 +6,9 @@
 //! from the library that is fastest at it (see the workspace manifest). Together that halves the
 //! cost of a GiB between two nodes. `rustls::kernel` exists for this use.
 //!
+//! A long record is encrypted from its payload to the send buffer, and decrypted from the read buffer to
+//! its payload, without a copy. Only aws-lc can do that, so each direction has its key in both libraries.
+//!
 //! **Invariants:** a nonce is used once, because the sequence number only grows, and an ordinary
 //! key update replaces a key long before the limit of its cipher. Nothing in a record is used
 //! before its tag is verified.
@@ -14,6 +17,8 @@
 //! `close_notify`, so a cut between two frames looks like a close. Neither matters here: an
 //! incomplete frame is not a message.
 
+use aws_lc_rs::aead as aws;
+use holdfast_store::buffers::BodyBuffer;
 use parking_lot::Mutex;
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::ConnectionTrafficSecrets;
@@ -26,6 +31,8 @@ pub const CONTENT_BYTES_MAX: usize = 16 << 10;
 /// Type, version, length.
 pub const RECORD_HEADER_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
+/// Copying a shorter record costs little, so ring handles it in place.
+const OUT_OF_PLACE_BYTES_MIN: usize = 8 << 10;
 /// The longest record that another implementation may send, with padding.
 pub const RECORD_BYTES_MAX: usize = RECORD_HEADER_BYTES + CONTENT_BYTES_MAX + 256;
 /// AES-GCM is safe for 2²⁴ records under one key (RFC 8446 §5.5). A quarter of that is 64 GiB.
@@ -65,21 +72,37 @@ const fn alert_meaning(alert: u8) -> &'static str {
     }
 }
 
+/// With VAES but without AVX-512, ring and a copy are faster than aws-lc alone (decision 3).
+fn is_out_of_place_faster() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("vaes") {
+        return is_x86_feature_detected!("avx512vl");
+    }
+    true
+}
+
 /// Key, initialisation vector and sequence number of one direction.
 struct Protection {
     key: LessSafeKey,
+    /// The same key, for long records.
+    out_of_place: Option<aws::LessSafeKey>,
     iv: [u8; NONCE_LEN],
     sequence: u64,
 }
 
 impl Protection {
     fn new(sequence: u64, secrets: &ConnectionTrafficSecrets) -> Result<Self, RecordError> {
-        let (algorithm, key, iv) = match secrets {
-            ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv),
-            ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv),
-            ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => (&CHACHA20_POLY1305, key, iv),
+        let (algorithm, in_aws, key, iv) = match secrets {
+            ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, &aws::AES_128_GCM, key, iv),
+            ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, &aws::AES_256_GCM, key, iv),
+            ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => {
+                (&CHACHA20_POLY1305, &aws::CHACHA20_POLY1305, key, iv)
+            }
             _ => return Err(RecordError::Keys("a cipher that was not offered".into())),
         };
+        let out_of_place = aws::UnboundKey::new(in_aws, key.as_ref())
+            .ok()
+            .filter(|_| is_out_of_place_faster());
         let key = UnboundKey::new(algorithm, key.as_ref()).map_err(|error| RecordError::Keys(error.to_string()))?;
         let iv = iv
             .as_ref()
@@ -87,19 +110,20 @@ impl Protection {
             .map_err(|_| RecordError::Keys("no initialisation vector".into()))?;
         Ok(Self {
             key: LessSafeKey::new(key),
+            out_of_place: out_of_place.map(aws::LessSafeKey::new),
             iv,
             sequence,
         })
     }
 
     /// The nonce of the next record (RFC 8446 §5.3).
-    fn nonce(&mut self) -> Nonce {
+    fn nonce(&mut self) -> [u8; NONCE_LEN] {
         let mut nonce = self.iv;
         for (byte, count) in nonce[NONCE_LEN - 8..].iter_mut().zip(self.sequence.to_be_bytes()) {
             *byte ^= count;
         }
         self.sequence += 1;
-        Nonce::assume_unique_for_key(nonce)
+        nonce
     }
 }
 
@@ -145,7 +169,7 @@ impl RecordSealer {
     }
 
     /// Appends one record with this content, which is at most [`CONTENT_BYTES_MAX`] long.
-    pub fn seal(&mut self, content: &[u8], out: &mut Vec<u8>) -> Result<(), RecordError> {
+    pub fn seal(&mut self, content: &[u8], out: &mut BodyBuffer) -> Result<(), RecordError> {
         if self.protection.sequence >= self.records_per_key_max {
             self.seal_as(TYPE_HANDSHAKE, &KEY_UPDATE, out)?;
             let mut keys = self.keys.lock();
@@ -157,22 +181,35 @@ impl RecordSealer {
         self.seal_as(TYPE_DATA, content, out)
     }
 
-    fn seal_as(&mut self, kind: u8, content: &[u8], out: &mut Vec<u8>) -> Result<(), RecordError> {
-        let length = u16::try_from(content.len() + 1 + TAG_BYTES)
+    fn seal_as(&mut self, kind: u8, content: &[u8], out: &mut BodyBuffer) -> Result<(), RecordError> {
+        let sealed_bytes = content.len() + 1 + TAG_BYTES;
+        let length = u16::try_from(sealed_bytes)
             .map_err(|_| RecordError::Malformed)?
             .to_be_bytes();
         let header = [TYPE_DATA, 3, 3, length[0], length[1]];
         let nonce = self.protection.nonce();
         out.extend_from_slice(&header);
-        let start = out.len();
-        out.extend_from_slice(content);
-        out.push(kind);
-        let sealed = self
-            .protection
-            .key
-            .seal_in_place_separate_tag(nonce, Aad::from(header), &mut out[start..]);
-        let tag = sealed.map_err(|_| RecordError::Keys("encryption failed".into()))?;
-        out.extend_from_slice(tag.as_ref());
+        let sealed = out.spare(sealed_bytes);
+        let is_sealed = match &self.protection.out_of_place {
+            Some(key) if content.len() >= OUT_OF_PLACE_BYTES_MIN => {
+                let (nonce, header) = (aws::Nonce::assume_unique_for_key(nonce), aws::Aad::from(header));
+                let (ciphertext, kind_and_tag) = sealed.split_at_mut(content.len());
+                key.seal_out_of_place_scatter(nonce, header, content, ciphertext, &[kind], kind_and_tag)
+                    .is_ok()
+            }
+            _ => {
+                let (plain, tag) = sealed.split_at_mut(content.len() + 1);
+                plain[..content.len()].copy_from_slice(content);
+                plain[content.len()] = kind;
+                let (key, nonce) = (&self.protection.key, Nonce::assume_unique_for_key(nonce));
+                let made = key.seal_in_place_separate_tag(nonce, Aad::from(header), plain);
+                made.map(|made| tag.copy_from_slice(made.as_ref())).is_ok()
+            }
+        };
+        if !is_sealed {
+            return Err(RecordError::Keys("encryption failed".into()));
+        }
+        out.advance(sealed_bytes);
         Ok(())
     }
 }
@@ -218,7 +255,7 @@ impl RecordOpener {
         let (header, sealed) = record
             .split_first_chunk_mut::<RECORD_HEADER_BYTES>()
             .ok_or(RecordError::Malformed)?;
-        let nonce = self.protection.nonce();
+        let nonce = Nonce::assume_unique_for_key(self.protection.nonce());
         let plain = self
             .protection
             .key
@@ -226,6 +263,31 @@ impl RecordOpener {
             .map_err(|_| RecordError::Forged)?;
         let length = plain.len();
         self.read_content(&sealed[..length])
+    }
+
+    /// Decrypts a long record to the end of `out`, if its content is at most `bytes_max` long. Returns
+    /// `false` if the record must be opened in place instead.
+    pub fn open_into(&mut self, record: &[u8], out: &mut BodyBuffer, bytes_max: usize) -> Result<bool, RecordError> {
+        let (header, sealed) = record
+            .split_first_chunk::<RECORD_HEADER_BYTES>()
+            .ok_or(RecordError::Malformed)?;
+        let (ciphertext, tag) = sealed.split_last_chunk::<TAG_BYTES>().ok_or(RecordError::Malformed)?;
+        // The byte with the content type needs room, but is no content.
+        let fits = (OUT_OF_PLACE_BYTES_MIN..=out.room().min(bytes_max + 1)).contains(&ciphertext.len());
+        if !fits || self.protection.out_of_place.is_none() {
+            return Ok(false);
+        }
+        let nonce = aws::Nonce::assume_unique_for_key(self.protection.nonce());
+        let (key, plain) = (self.protection.out_of_place.as_ref(), out.spare(ciphertext.len()));
+        key.and_then(|key| {
+            key.open_separate_gather(nonce, aws::Aad::from(header), ciphertext, tag, plain)
+                .ok()
+        })
+        .ok_or(RecordError::Forged)?;
+        if let OpenedRecord::Data(bytes) = self.read_content(plain)? {
+            out.advance(bytes);
+        }
+        Ok(true)
     }
 
     /// The content type is the last byte that is not zero. Padding follows it.
@@ -258,6 +320,7 @@ pub(super) mod tests {
         CONTENT_BYTES_MAX, OpenedRecord, RECORD_HEADER_BYTES, RecordError, RecordOpener, RecordSealer, Rekey,
         SharedKeys, record,
     };
+    use holdfast_store::buffers::BodyBuffer;
     use parking_lot::Mutex;
     use proptest::prelude::{any, proptest};
     use rustls::ConnectionTrafficSecrets;
@@ -310,7 +373,7 @@ pub(super) mod tests {
     fn keys_are_updated_between_records() {
         let (mut sealer, mut opener) = pair();
         sealer.update_keys_every(3);
-        let mut wire = Vec::new();
+        let mut wire = BodyBuffer::default();
         let content: Vec<u8> = (0..100).collect();
         for byte in &content {
             sealer.seal(&[*byte], &mut wire).expect("seal");
@@ -323,7 +386,7 @@ pub(super) mod tests {
     #[test]
     fn a_record_repeated_dropped_or_changed_is_refused() {
         let (mut sealer, mut opener) = pair();
-        let (mut first, mut second) = (Vec::new(), Vec::new());
+        let (mut first, mut second) = (BodyBuffer::default(), BodyBuffer::default());
         sealer.seal(b"first", &mut first).expect("seal");
         sealer.seal(b"second", &mut second).expect("seal");
         assert_eq!(open_all(&mut opener, &first), Ok(b"first".to_vec()));
@@ -336,16 +399,45 @@ pub(super) mod tests {
         );
         for at in 0..first.len() {
             let (_, mut opener) = pair();
-            let mut changed = first.clone();
+            let mut changed = first.to_vec();
             changed[at] ^= 1;
             assert!(opener.open(&mut changed).is_err(), "byte {at}");
+        }
+    }
+
+    /// Older versions have only ring, and so has a node whose processor favours it.
+    #[test]
+    fn both_libraries_make_and_open_the_same_records() {
+        let key = || {
+            let key = super::aws::UnboundKey::new(&super::aws::AES_256_GCM, &[1; 32]).expect("a key");
+            Some(super::aws::LessSafeKey::new(key))
+        };
+        let content: Vec<u8> = (0..CONTENT_BYTES_MAX).map(|at| (at % 251) as u8).collect();
+        let [in_place, wire] = [None, key()].map(|key| {
+            let (mut sealer, mut wire) = (pair().0, BodyBuffer::default());
+            sealer.protection.out_of_place = key;
+            sealer.seal(&content, &mut wire).expect("seal");
+            wire.to_vec()
+        });
+        assert!(wire == in_place);
+        let open = |record: &[u8], bytes_max| {
+            let (mut opener, mut out) = (pair().1, BodyBuffer::unpooled(2 * CONTENT_BYTES_MAX));
+            opener.protection.out_of_place = key();
+            (opener.open_into(record, &mut out, bytes_max), out.to_vec())
+        };
+        assert!(open(&wire, content.len()) == (Ok(true), content.clone()));
+        assert_eq!(open(&wire, content.len() - 1), (Ok(false), Vec::new()));
+        for at in [1, 9_000, wire.len() - 1] {
+            let mut changed = wire.clone();
+            changed[at] ^= 1;
+            assert_eq!(open(&changed, content.len()), (Err(RecordError::Forged), Vec::new()));
         }
     }
 
     #[test]
     fn an_alert_is_reported_with_its_reason() {
         let (mut sealer, mut opener) = pair();
-        let mut wire = Vec::new();
+        let mut wire = BodyBuffer::default();
         sealer.seal_as(super::TYPE_ALERT, &[2, 48], &mut wire).expect("seal");
         assert_eq!(open_all(&mut opener, &wire), Err(RecordError::Alert(48)));
     }
@@ -354,7 +446,7 @@ pub(super) mod tests {
         #[test]
         fn sealed_content_is_opened_unchanged(content in proptest::collection::vec(any::<u8>(), 0..=CONTENT_BYTES_MAX)) {
             let (mut sealer, mut opener) = pair();
-            let mut wire = Vec::new();
+            let mut wire = BodyBuffer::default();
             sealer.seal(&content, &mut wire).expect("seal");
             sealer.seal(&content, &mut wire).expect("seal");
             assert_eq!(open_all(&mut opener, &wire).expect("opens"), [&content[..], &content[..]].concat());

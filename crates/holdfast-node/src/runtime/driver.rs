@@ -16,7 +16,7 @@ use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadFault, WriteFault};
-use holdfast_store::{Completions, StoreFailure};
+use holdfast_store::{ChunkSlice, Completions, StoreFailure};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
@@ -383,6 +383,10 @@ impl Completions for StoreEvents {
 
     fn chunk_read(&self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>) {
         self.feed(Input::ChunkRead(token, result));
+    }
+
+    fn take_chunk_read(&self, token: ChunkToken, range: ChunkSlice) -> bool {
+        (self.inner.get()).is_some_and(|inner| super::local_chunks::spawn_read(inner, token, range))
     }
 
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {

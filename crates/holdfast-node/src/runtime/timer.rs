@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use holdfast_store::buffers;
 use tokio::sync::Notify;
 
 use super::Inner;
-use crate::buffers;
 
 /// A node is idle after this long without any input but gossip. Longer than the store takes to
 /// write out and release its memory (twice its `idle_flush_after`), because the

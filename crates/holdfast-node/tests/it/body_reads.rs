@@ -70,8 +70,8 @@ async fn a_read_that_meets_damage_takes_another_copy_and_repairs_its_own() {
         panic!("a part is stored in chunks");
     };
     let part = &manifest.parts[0];
-    // Chunks are written past the page cache, so only the later reads find them there.
-    for range in [0..6 * MIB, 0..6 * MIB, 70_001..5 * MIB + 3] {
+    // Chunks are written and twice read past the page cache, so only the later reads find them there.
+    for range in [0..6 * MIB, 0..6 * MIB, 0..6 * MIB, 0..6 * MIB, 70_001..5 * MIB + 3] {
         assert!(read(client, part, range.clone()).await == body[range]);
     }
 
@@ -181,6 +181,11 @@ async fn the_core_is_asked_only_for_ranges_that_the_own_disk_does_not_give() {
         let client = ClusterClient::new(node.clone(), config);
         assert!(read(&client, &part, 7..6 * MIB).await == node.body[7..], "{disk:?}");
         assert_eq!(*node.requests.lock().unwrap(), requests, "{disk:?}");
-        assert!(node.hanging.lock().unwrap().len() <= 2, "only one range is read ahead");
+        let hanging = node.hanging.lock().unwrap().len();
+        assert_eq!(
+            hanging,
+            if disk == Disk::Hangs { 5 } else { 0 },
+            "four ranges are read ahead"
+        );
     }
 }

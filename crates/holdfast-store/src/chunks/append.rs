@@ -3,8 +3,11 @@
 //!
 //! There is one thread and one open segment, because the disk is the limit. While a sync runs the
 //! next group gathers, so groups grow if the disk gets slower.
+//!
+//! The thread never waits for a read. Removals, and the check of a chunk that may exist already, run on
+//! pools, and return as jobs ([`order`](super::order)).
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
@@ -12,18 +15,19 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError};
+use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::{Condvar, Mutex};
 use tracing::{debug, warn};
 
 use super::direct::{AlignedBuffer, DIRECT_BYTES_MIN, DirectFile};
+use super::order::{ChunkOrder, ChunkPlace};
 use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode_segment_header, header_bytes};
-use super::remove::RemoveJob;
+use super::remove::{Removal, RemoveJob};
 use super::{ALIGNMENT, BODY_BYTES_MAX, ChunkLocation, OWNER_KEY_BYTES_MAX, SegmentFiles, SegmentNumber};
 use super::{block_checksums, index, read};
 use crate::completions::{Completions, StoreFailure};
 use crate::disk::{Disk, WhichSync};
+use crate::read_pool::ReadPool;
 use crate::rows::{Change, KeyspaceId, RowStore};
 use crate::space::FreeSpace;
 use crate::sync::Syncer;
@@ -31,6 +35,8 @@ use crate::sync::Syncer;
 /// Bytes of bodies written before a sync. With more, the first chunk of a group would wait for the
 /// last one, and the disk would not be faster.
 const GROUP_BYTES_MAX: usize = 32 << 20;
+/// Removals that run at once. Each keeps the segments of its chunks open.
+const REMOVAL_THREADS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct WriteJob {
@@ -39,11 +45,21 @@ pub(crate) struct WriteJob {
     pub body: Bytes,
 }
 
-/// The thread does these in the given order.
+impl WriteJob {
+    const fn place(&self) -> ChunkPlace {
+        (self.header.partition, self.header.id)
+    }
+}
+
+/// The thread does the jobs of each chunk in the given order.
 #[derive(Debug)]
 enum Job {
     Write(WriteJob),
+    /// A write, and whether its chunk is stored already.
+    Checked(WriteJob, Result<bool, ReadError>),
     Remove(RemoveJob),
+    /// A removal whose records are gone, or that failed.
+    Removed(RemoveJob, Removal),
     /// The engine has become idle.
     Idle,
 }
@@ -103,6 +119,8 @@ pub(crate) struct ChunkAppender {
     pub(super) rows: Arc<RowStore>,
     space: Arc<FreeSpace>,
     on_idle: fn(),
+    checks: ReadPool,
+    removals: ReadPool,
     pub(super) syncer: Arc<Syncer>,
     pub(super) completions: Arc<dyn Completions>,
     pub(super) disk: Disk,
@@ -132,7 +150,7 @@ struct Group {
     written: Vec<ChunkLocation>,
     tokens: Vec<ChunkToken>,
     /// Finds a chunk that is written twice in one group.
-    places: HashMap<(Partition, ChunkId), ()>,
+    places: HashSet<ChunkPlace>,
     bytes: usize,
 }
 
@@ -152,6 +170,14 @@ impl ChunkAppender {
             queue_bytes_max: options.chunk_queue_bytes_max,
             segment_bytes_max: options.segment_bytes_max,
             on_idle: options.on_idle,
+            checks: ReadPool::new("store-check", options),
+            removals: ReadPool::new(
+                "store-remove",
+                &crate::Options {
+                    read_threads: REMOVAL_THREADS,
+                    ..options.clone()
+                },
+            ),
             files,
             rows,
             space,
@@ -177,9 +203,13 @@ impl ChunkAppender {
 
     /// Adds a removal to the queue, without waiting for the disk.
     pub(crate) fn push_removal(&self, job: RemoveJob) {
+        self.push_job(Job::Remove(job));
+    }
+
+    fn push_job(&self, job: Job) {
         let mut queue = self.queue.lock();
         queue.worked = true;
-        queue.jobs.push_back(Job::Remove(job));
+        queue.jobs.push_back(job);
         self.wake_up(&mut queue);
     }
 
@@ -206,8 +236,9 @@ impl ChunkAppender {
         self.wake.notify_all();
     }
 
-    pub(crate) fn run(&self, mut tail: Tail) {
-        while let Some((jobs, refused)) = self.take() {
+    pub(crate) fn run(self: &Arc<Self>, mut tail: Tail) {
+        let mut order = ChunkOrder::new();
+        while let Some((jobs, refused)) = self.take(order.is_idle()) {
             if !refused.is_empty() {
                 warn!(
                     refused = refused.len(),
@@ -221,44 +252,110 @@ impl ChunkAppender {
             let mut group = Group::default();
             let done = jobs
                 .into_iter()
-                .try_for_each(|job| self.do_job(&mut tail, &mut group, job))
+                .try_for_each(|job| self.do_job(&mut tail, &mut group, &mut order, job))
                 .and_then(|()| self.finish(&mut tail, &mut group));
             if let Err(failure) = done {
-                return self.syncer.fail(failure);
+                self.syncer.fail(failure);
+                break;
             }
         }
+        self.checks.stop();
+        self.removals.stop();
     }
 
-    fn do_job(&self, tail: &mut Tail, group: &mut Group, job: Job) -> Result<(), StoreFailure> {
-        match job {
+    fn do_job(
+        self: &Arc<Self>,
+        tail: &mut Tail,
+        group: &mut Group,
+        order: &mut ChunkOrder<Job>,
+        job: Job,
+    ) -> Result<(), StoreFailure> {
+        let chunks = match &job {
+            Job::Write(job) => vec![job.place()],
+            Job::Remove(job) => job.chunks.clone(),
+            Job::Checked(..) | Job::Removed(..) | Job::Idle => Vec::new(),
+        };
+        let Some(job) = order.admit(job, &chunks) else {
+            return Ok(());
+        };
+        let released = match job {
             Job::Write(job) => {
-                let bytes = job.body.len();
-                self.append(tail, group, job)?;
-                self.queue.lock().bytes -= bytes;
-                if group.bytes >= GROUP_BYTES_MAX {
-                    self.finish(tail, group)?;
+                let (partition, id) = job.place();
+                if group.places.contains(&job.place())
+                    || read::locate_cached(&self.rows, partition, id) == Some(Ok(None))
+                {
+                    return self.write(tail, group, job, Ok(false));
                 }
-                Ok(())
+                order.begin(&chunks);
+                let appender = Arc::clone(self);
+                self.checks.submit(move |admitted| {
+                    let is_stored = admitted.map(|()| read::is_whole(&appender.rows, &appender.files, partition, id));
+                    appender.push_job(Job::Checked(job, is_stored));
+                });
+                return Ok(());
+            }
+            Job::Checked(job, is_stored) => {
+                let released = order.end(&[job.place()]);
+                self.write(tail, group, job, is_stored)?;
+                released
             }
             Job::Remove(job) => {
                 // The removal must find the chunks that were written before it.
                 self.finish(tail, group)?;
-                self.remove(job)
+                order.begin(&chunks);
+                let appender = Arc::clone(self);
+                self.removals.submit(move |admitted| {
+                    let removal = admitted.map_or(Removal::Refused(ChunkWriteError::Overloaded), |()| {
+                        appender.remove_records(&job.chunks)
+                    });
+                    appender.push_job(Job::Removed(job, removal));
+                });
+                return Ok(());
+            }
+            Job::Removed(job, removal) => {
+                self.finish_removal(&job, removal)?;
+                order.end(&job.chunks)
             }
             Job::Idle => {
                 self.finish(tail, group)?;
                 tail.buffer.give_back();
+                self.checks.enter_idle();
+                self.removals.enter_idle();
                 (self.on_idle)();
-                Ok(())
+                return Ok(());
             }
-        }
+        };
+        released
+            .into_iter()
+            .try_for_each(|job| self.do_job(tail, group, order, job))
     }
 
-    /// Waits for work. `None`: the queue is empty and the engine stops.
-    fn take(&self) -> Option<(VecDeque<Job>, Vec<Refusal>)> {
+    fn write(
+        &self,
+        tail: &mut Tail,
+        group: &mut Group,
+        job: WriteJob,
+        is_stored: Result<bool, ReadError>,
+    ) -> Result<(), StoreFailure> {
+        let bytes = job.body.len();
+        match is_stored {
+            Ok(is_stored) => self.append(tail, group, job, is_stored)?,
+            Err(_) => self
+                .completions
+                .chunk_written(job.token, Err(ChunkWriteError::Overloaded)),
+        }
+        self.queue.lock().bytes -= bytes;
+        if group.bytes >= GROUP_BYTES_MAX {
+            self.finish(tail, group)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for work. `None`: the queue is empty, no job will return from a pool, and the engine stops.
+    fn take(&self, are_pools_idle: bool) -> Option<(VecDeque<Job>, Vec<Refusal>)> {
         let mut queue = self.queue.lock();
         while queue.jobs.is_empty() && queue.refused.is_empty() {
-            if queue.stopping {
+            if queue.stopping && are_pools_idle {
                 return None;
             }
             queue.sleeping = true;
@@ -269,7 +366,8 @@ impl ChunkAppender {
     }
 
     /// Writes a record without a sync. If that fails, reports the error and leaves nothing behind.
-    fn append(&self, tail: &mut Tail, group: &mut Group, job: WriteJob) -> Result<(), StoreFailure> {
+    fn append(&self, tail: &mut Tail, group: &mut Group, job: WriteJob, is_stored: bool) -> Result<(), StoreFailure> {
+        let place = job.place();
         let WriteJob { token, header, body } = job;
         if header.length as usize != body.len()
             || body.len() > BODY_BYTES_MAX
@@ -279,12 +377,11 @@ impl ChunkAppender {
             self.completions.chunk_written(token, Err(ChunkWriteError::Io));
             return Ok(());
         }
-        let place = (header.partition, header.id);
-        if group.places.contains_key(&place) {
+        if group.places.contains(&place) {
             group.tokens.push(token);
             return Ok(());
         }
-        if read::is_whole(&self.rows, &self.files, header.partition, header.id) {
+        if is_stored {
             self.completions.chunk_written(token, Ok(()));
             return Ok(());
         }
@@ -296,7 +393,7 @@ impl ChunkAppender {
             Ok(location) => {
                 self.space.wrote(body.len() as u64);
                 group.bytes += body.len();
-                group.places.insert(place, ());
+                group.places.insert(place);
                 group.tokens.push(token);
                 group.written.push(location);
                 Ok(())

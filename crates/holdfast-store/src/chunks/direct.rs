@@ -1,4 +1,4 @@
-//! Writes large records past the page cache.
+//! Writes and reads large records past the page cache. [`admission`](super::admission) says when to read so.
 //!
 //! Writing a chunk through the page cache takes five times the CPU time of a direct write (0.5 and
 //! 0.1 s/GiB, three times per object), and evicts what others read. So large records go directly to
@@ -16,22 +16,22 @@
 //! record goes through the page cache.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::{ReadWriteFlags, preadv2};
 use tracing::debug;
 
 use super::ALIGNMENT;
+use crate::buffers::{ALIGNMENT_BYTES, BodyBuffer};
 
 /// Shorter records are cheaper through the page cache.
 pub(super) const DIRECT_BYTES_MIN: u64 = 256 << 10;
 /// Bytes of one write: a body of 1 MiB with its header. Each write is a request to the disk, which
 /// is expensive in a virtual machine: a second one for the header cost 2 % of a put of 1 MiB.
 const PIECE_BYTES: usize = (1 << 20) + (64 << 10);
-/// What direct writes need of addresses, offsets and lengths.
-pub const ALIGNMENT_BYTES: usize = ALIGNMENT as usize;
 
 /// A segment opened for direct writes.
 #[derive(Debug)]
@@ -48,6 +48,32 @@ impl DirectFile {
             .ok()
             .map(Self)
     }
+}
+
+/// Reads the pages that cover `bytes` at `offset` of a segment, which is also open as `cached`. The buffer
+/// begins with the first of these pages. `None`: the caller must read through the page cache, which also
+/// reports the error of a broken disk.
+pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) -> Option<BodyBuffer> {
+    // File systems in memory or in user space refuse this flag. Their direct reads save nothing. The
+    // offset is beyond every segment, so nothing is read.
+    preadv2(
+        cached,
+        &mut [IoSliceMut::new(&mut [0])],
+        1 << 60,
+        ReadWriteFlags::NOWAIT,
+    )
+    .ok()?;
+    // Opening costs a hundredth of the read, and a second descriptor for each segment would be scarce.
+    let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let skipped = offset % ALIGNMENT;
+    let needed = skipped as usize + bytes;
+    let page_bytes = needed.next_multiple_of(ALIGNMENT_BYTES);
+    let mut buffer = BodyBuffer::page_aligned(page_bytes);
+    let read = rustix::io::pread(&file, buffer.spare(page_bytes), offset - skipped).ok()?;
+    (read >= needed).then(|| {
+        buffer.advance(needed);
+        buffer
+    })
 }
 
 /// Aligned memory for direct writes. It is reused, because allocating it each time would cost what

@@ -16,10 +16,17 @@ use super::remove::ChunksBeingRemoved;
 /// the 1,024 descriptors that a process usually has.
 const OPEN_COUNT_MAX: usize = 256;
 
+#[derive(Debug, Default)]
+struct OpenSegments {
+    /// Each with the value of `use_count` at its last use.
+    files: BTreeMap<SegmentNumber, (Arc<File>, u64)>,
+    use_count: u64,
+}
+
 #[derive(Debug)]
 pub(crate) struct SegmentFiles {
     directory: PathBuf,
-    open: Mutex<BTreeMap<SegmentNumber, Arc<File>>>,
+    open: Mutex<OpenSegments>,
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
 }
@@ -64,22 +71,38 @@ impl SegmentFiles {
         Ok(true)
     }
 
+    /// A segment that is open already. Opening one may wait for the disk.
+    pub(super) fn get_open(&self, number: SegmentNumber) -> Option<Arc<File>> {
+        let open = &mut *self.open.lock();
+        let (file, last_use) = open.files.get_mut(&number)?;
+        open.use_count += 1;
+        *last_use = open.use_count;
+        Some(Arc::clone(file))
+    }
+
     pub(super) fn get(&self, number: SegmentNumber) -> io::Result<Arc<File>> {
-        if let Some(file) = self.open.lock().get(&number) {
-            return Ok(Arc::clone(file));
+        if let Some(file) = self.get_open(number) {
+            return Ok(file);
         }
         let file = Arc::new(File::open(self.path(number))?);
         self.keep(number, &file);
         Ok(file)
     }
 
-    /// Keeps a segment open. If there are too many, the oldest one is closed, because new data is
-    /// read most.
+    /// Keeps a segment open. If there are too many, the least recently used one is closed.
     pub(super) fn keep(&self, number: SegmentNumber, file: &Arc<File>) {
         let mut open = self.open.lock();
-        open.insert(number, Arc::clone(file));
-        if open.len() > OPEN_COUNT_MAX {
-            open.pop_first();
+        open.use_count += 1;
+        let entry = (Arc::clone(file), open.use_count);
+        let mut closed = open.files.insert(number, entry);
+        if open.files.len() > OPEN_COUNT_MAX {
+            let unused = open.files.iter().min_by_key(|(_, (_, last_use))| *last_use);
+            closed = unused
+                .map(|(number, _)| *number)
+                .and_then(|number| open.files.remove(&number));
         }
+        // Closing may wait for the file system, so the lock is released first.
+        drop(open);
+        drop(closed);
     }
 }

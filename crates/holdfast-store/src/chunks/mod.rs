@@ -21,21 +21,23 @@
 //! A new segment is created, and its directory synced, before its first record is reported.
 //! Removals have an order of their own ([`remove`]).
 
+mod admission;
 mod append;
 mod direct;
 mod files;
 mod index;
+mod order;
 mod read;
 mod record;
 mod recover;
 mod remove;
 
+pub use admission::RANGE_BYTES;
 pub(crate) use append::{ChunkAppender, Tail, WriteJob};
-pub use direct::ALIGNMENT_BYTES;
 pub(crate) use files::SegmentFiles;
 pub(crate) use index::{entry_range, header_of};
+pub use read::CachedRead;
 pub(crate) use read::ChunkReader;
-pub use read::{CachedRead, ChunkSlice};
 pub use record::body_offset;
 pub(crate) use recover::recover;
 pub(crate) use remove::RemoveJob;
@@ -46,7 +48,7 @@ use holdfast_core::types::storage::ChunkHeader;
 pub(crate) const BLOCK_BYTES: usize = 64 << 10;
 /// Records begin at multiples of this, the block size of common file systems, so that a removed one
 /// can become a hole.
-pub(crate) const ALIGNMENT: u64 = 4096;
+pub(crate) const ALIGNMENT: u64 = crate::buffers::ALIGNMENT_BYTES as u64;
 /// Longest body that is accepted. Bodies are cut into chunks of 4 MiB; this limits what a damaged
 /// length makes us read.
 pub(crate) const BODY_BYTES_MAX: usize = 64 << 20;

@@ -7,6 +7,9 @@
 //! A caller that holds no lock may read what the page cache has on its own thread
 //! ([`ChunkReader::read_cached`]). The bytes are then still in its processor's cache when it sends
 //! them.
+//!
+//! **Weak**: a file system without `RWF_NOWAIT`, such as FUSE or tmpfs, cannot tell what is cached. All
+//! its reads go to the pool, where a cached one waits if every thread waits for the disk.
 
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
@@ -19,25 +22,19 @@ use holdfast_core::types::storage::ReadError;
 use rustix::io::{ReadWriteFlags, preadv2};
 use tracing::error;
 
-use super::{BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, index};
+use super::admission::{CacheAdmission, RANGE_BYTES};
+use super::{ALIGNMENT, BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, direct, index};
+use crate::buffers::BodyBuffer;
+use crate::completions::ChunkSlice;
 use crate::read_pool::ReadPool;
 use crate::rows::{KeyspaceId, RowStore};
-
-/// A range of a chunk. What lies beyond the end of the chunk is cut off.
-#[derive(Clone, Copy, Debug)]
-pub struct ChunkSlice {
-    pub partition: Partition,
-    pub id: ChunkId,
-    pub from: u32,
-    pub length: u32,
-}
 
 /// The result of a read that does not wait for the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CachedRead {
     /// The bytes, which have passed their checksums.
     Hit(Bytes),
-    /// The index has the chunk, but only a read that waits can get the bytes.
+    /// Only a read that waits can get the bytes, or tell whether the chunk exists.
     Miss,
     /// The chunk is absent or damaged. A read that waits tells which.
     Unavailable,
@@ -46,6 +43,7 @@ pub enum CachedRead {
 /// Shared between the readers of chunks and the threads that read them.
 pub(crate) struct ChunkReader {
     pub(crate) pool: ReadPool,
+    admission: CacheAdmission,
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
 }
@@ -54,6 +52,7 @@ impl ChunkReader {
     pub(crate) fn new(options: &crate::Options, files: Arc<SegmentFiles>, rows: Arc<RowStore>) -> Self {
         Self {
             pool: ReadPool::new("store-read", options),
+            admission: CacheAdmission::default(),
             files,
             rows,
         }
@@ -70,21 +69,58 @@ impl ChunkReader {
             .submit(move |admitted| on_read(admitted.and_then(|()| reader.read(range))));
     }
 
-    /// Reads a range if the page cache has all of it.
+    /// Reads a range if the page cache has all of it. For an empty range, tests the byte at `from`.
     pub(crate) fn read_cached(&self, range: ChunkSlice) -> CachedRead {
-        let Ok(Some(location)) = locate(&self.rows, range.partition, range.id) else {
-            return CachedRead::Unavailable;
+        let location = match locate_cached(&self.rows, range.partition, range.id) {
+            Some(Ok(Some(location))) => location,
+            Some(_) => return CachedRead::Unavailable,
+            None => return CachedRead::Miss,
         };
-        let Ok(file) = self.files.get(location.segment) else {
-            return CachedRead::Unavailable;
-        };
-        let mut blocks = Blocks::around(&location, range.from, range.length);
-        let buffers = &mut [IoSliceMut::new(&mut blocks.bytes)];
-        // A file system that does not know the flag fails here, so all its reads wait.
-        if preadv2(&file, buffers, blocks.place, ReadWriteFlags::NOWAIT) != Ok(blocks.bytes.len()) {
+        // Even a read that does not wait makes the kernel fetch the range into the page cache.
+        if !self.admission.is_admitted(&location, range.from) {
             return CachedRead::Miss;
         }
-        blocks.verify().map_or(CachedRead::Unavailable, CachedRead::Hit)
+        let Some(file) = self.files.get_open(location.segment) else {
+            return CachedRead::Miss;
+        };
+        let read_without_waiting = |bytes: &mut [u8], place| {
+            preadv2(&file, &mut [IoSliceMut::new(bytes)], place, ReadWriteFlags::NOWAIT) == Ok(bytes.len())
+        };
+        if range.length == 0 {
+            let is_cached = read_without_waiting(&mut [0], location.body_offset() + u64::from(range.from));
+            return if is_cached {
+                CachedRead::Hit(Bytes::new())
+            } else {
+                CachedRead::Miss
+            };
+        }
+        let blocks = Blocks::around(&location, range.from, range.length);
+        let mut buffer = BodyBuffer::new(blocks.bytes, 0);
+        if !read_without_waiting(buffer.spare(blocks.bytes), blocks.place) {
+            return CachedRead::Miss;
+        }
+        buffer.advance(blocks.bytes);
+        blocks
+            .verify(&buffer.into_bytes())
+            .map_or(CachedRead::Unavailable, CachedRead::Hit)
+    }
+
+    /// Reads a range past the page cache, unless it is admitted to it. `None`: it is, or the read failed.
+    fn read_direct(&self, location: &ChunkLocation, from: u32, length: u32) -> Option<Bytes> {
+        if self.admission.is_admitted(location, from) {
+            return None;
+        }
+        // Scrubs, repairs and handovers read whole chunks, which makes none of them popular.
+        if length <= RANGE_BYTES {
+            self.admission.count_direct_read(location, from);
+        }
+        let blocks = Blocks::around(location, from, length);
+        let (path, file) = (
+            self.files.path(location.segment),
+            self.files.get(location.segment).ok()?,
+        );
+        let pages = direct::read_pages(&path, &file, blocks.place, blocks.bytes)?.into_bytes();
+        blocks.verify(&pages.slice((blocks.place % ALIGNMENT) as usize..))
     }
 
     fn read(&self, range: ChunkSlice) -> Result<Option<Bytes>, ReadError> {
@@ -92,6 +128,9 @@ impl ChunkReader {
         let Some(location) = locate(&self.rows, partition, id)? else {
             return Ok(None);
         };
+        if let Some(bytes) = self.read_direct(&location, range.from, range.length) {
+            return Ok(Some(bytes));
+        }
         match read_range(&self.files, &location, range.from, range.length) {
             // The chunk is being removed, or was removed meanwhile, so it is missing, not damaged.
             Err(_)
@@ -114,6 +153,15 @@ pub(super) fn is_whole(rows: &RowStore, files: &SegmentFiles, partition: Partiti
     }
 }
 
+/// Like [`locate`], without waiting for the disk. `None`: that part of the index is not in memory.
+pub(super) fn locate_cached(
+    rows: &RowStore,
+    partition: Partition,
+    id: ChunkId,
+) -> Option<Result<Option<ChunkLocation>, ReadError>> {
+    Some(locate(rows, partition, id))
+}
+
 pub(super) fn locate(rows: &RowStore, partition: Partition, id: ChunkId) -> Result<Option<ChunkLocation>, ReadError> {
     let key = index::entry_key(partition, id);
     let Some(value) = rows.get(KeyspaceId::Chunks, &key)? else {
@@ -132,11 +180,11 @@ pub(super) fn read_range(
     if length == 0 || from >= location.header.length {
         return Ok(Bytes::new());
     }
-    let mut blocks = Blocks::around(location, from, length);
-    let place = blocks.place;
+    let blocks = Blocks::around(location, from, length);
+    let (place, mut buffer) = (blocks.place, BodyBuffer::new(blocks.bytes, 0));
     let result = files
         .get(location.segment)
-        .and_then(|file| file.read_exact_at(&mut blocks.bytes, place));
+        .and_then(|file| file.read_exact_at(buffer.spare(blocks.bytes), place));
     if let Err(error) = result {
         error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
         return Err(match error.kind() {
@@ -145,20 +193,21 @@ pub(super) fn read_range(
             _ => ReadError::Io,
         });
     }
-    blocks.verify().ok_or_else(|| {
+    buffer.advance(blocks.bytes);
+    blocks.verify(&buffer.into_bytes()).ok_or_else(|| {
         error!(segment = location.segment.0, place, id = ?location.header.id, "a chunk's checksum does not match");
         ReadError::Corrupt
     })
 }
 
-/// A buffer for the whole blocks that cover a range, because only whole blocks can be checked.
+/// The whole blocks that cover a range, because only whole blocks can be checked.
 struct Blocks<'a> {
-    bytes: Vec<u8>,
+    bytes: usize,
     /// Offset of the first block in the segment.
     place: u64,
     /// Checksums from the first block on.
     checksums: &'a [u64],
-    /// The range within `bytes`.
+    /// The range within the blocks.
     wanted: Range<usize>,
 }
 
@@ -170,20 +219,19 @@ impl<'a> Blocks<'a> {
         let first_block = from / BLOCK_BYTES;
         let start = first_block * BLOCK_BYTES;
         Self {
-            bytes: vec![0; to.next_multiple_of(BLOCK_BYTES).min(end) - start],
+            bytes: to.next_multiple_of(BLOCK_BYTES).min(end) - start,
             place: location.body_offset() + start as u64,
             checksums: location.blocks.get(first_block..).unwrap_or_default(),
             wanted: from - start..to - start,
         }
     }
 
-    /// The bytes of the range. `None`: a block is damaged.
-    fn verify(self) -> Option<Bytes> {
+    /// The range within the bytes of the blocks. `None`: a block is damaged.
+    fn verify(&self, bytes: &Bytes) -> Option<Bytes> {
         let mut expected = self.checksums.iter();
-        let is_intact = self
-            .bytes
+        let is_intact = bytes
             .chunks(BLOCK_BYTES)
             .all(|block| expected.next() == Some(&block_checksum(block)));
-        is_intact.then(|| Bytes::from(self.bytes).slice(self.wanted))
+        is_intact.then(|| bytes.slice(self.wanted.clone()))
     }
 }

@@ -44,6 +44,16 @@ pub(crate) struct RemoveJob {
     pub chunks: Vec<(Partition, ChunkId)>,
 }
 
+/// The outcome of steps 1 and 2.
+#[derive(Debug)]
+pub(super) enum Removal {
+    /// The records are durably gone. These are the index entries to remove.
+    Done(Vec<Change>),
+    /// Some records may be gone, and the caller tries again.
+    Refused(ChunkWriteError),
+    Failed(StoreFailure),
+}
+
 /// Records that have become holes.
 struct Holes {
     /// The index entries to remove.
@@ -67,27 +77,32 @@ impl ChunksBeingRemoved {
 }
 
 impl ChunkAppender {
-    /// Removes chunks. A missing chunk is no error. If a chunk cannot be removed, some of the
-    /// others may be, and the caller tries again.
-    pub(super) fn remove(&self, job: RemoveJob) -> Result<(), StoreFailure> {
-        let RemoveJob { token, chunks } = job;
+    /// Steps 1 and 2, on a thread that may wait for reads. A missing chunk is no error.
+    pub(super) fn remove_records(&self, chunks: &[(Partition, ChunkId)]) -> Removal {
         self.files.being_removed.chunks.lock().extend(chunks.iter().copied());
-        let removed = self.make_holes(&chunks);
-        let outcome = match removed {
-            Ok(holes) => self
-                .sync_holes(&holes.segments)
-                .and_then(|()| self.forget(holes.entries)),
+        match self.make_holes(chunks) {
+            Ok(holes) => match self.sync_holes(&holes.segments) {
+                Ok(()) => Removal::Done(holes.entries),
+                Err(failure) => Removal::Failed(failure),
+            },
             Err(error) => {
                 warn!(%error, "chunks of deleted objects could not be removed");
-                self.end_removal(&chunks);
-                self.completions.chunks_removed(token, Err(ChunkWriteError::Io));
-                return Ok(());
+                Removal::Refused(ChunkWriteError::Io)
             }
+        }
+    }
+
+    /// Step 3, on the appender's thread.
+    pub(super) fn finish_removal(&self, job: &RemoveJob, removal: Removal) -> Result<(), StoreFailure> {
+        let outcome = match removal {
+            Removal::Done(entries) => self.forget(entries).map(Ok),
+            Removal::Refused(error) => Ok(Err(error)),
+            Removal::Failed(failure) => Err(failure),
         };
-        self.end_removal(&chunks);
-        outcome?;
+        self.end_removal(&job.chunks);
+        let result = outcome?;
         if !self.syncer.has_failed() {
-            self.completions.chunks_removed(token, Ok(()));
+            self.completions.chunks_removed(job.token, result);
         }
         Ok(())
     }
@@ -145,7 +160,6 @@ impl ChunkAppender {
         Ok(())
     }
 
-    /// Step 3.
     fn forget(&self, entries: Vec<Change>) -> Result<(), StoreFailure> {
         if !entries.is_empty() {
             self.rows.commit(entries)?;

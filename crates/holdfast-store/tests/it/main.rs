@@ -11,6 +11,7 @@
 //! - `remove`: removed chunks free their space and do not return
 //! - `open`: data directories that cannot be used, and the errors for them
 
+mod cached_reads;
 mod damage;
 mod idle;
 mod kill;

@@ -1,7 +1,7 @@
 //! The memory that all bodies in transit may take together.
 //!
 //! Each connection may carry a body, and each body needs some MiB: a chunk that fills up, one on
-//! its way to the disks, a range that is read ahead. Thousands of idle connections are cheap.
+//! its way to the disks, ranges that are read ahead. Thousands of idle connections are cheap.
 //! Thousands of bodies at once are not, and neither are thousands of clients that stop in the
 //! middle of one.
 //!
@@ -18,6 +18,9 @@ use crate::cluster::fair_pool::FairPool;
 const BYTES_MIN: u64 = 16 << 20;
 /// One tenant may take three quarters of a pool, because many clusters have only one.
 const SHARE_FACTOR: usize = 3;
+/// The most that all downloads together read ahead beyond their next range. It stays below a member's queue
+/// of large messages (64 MiB), which drops what does not fit.
+const FAR_AHEAD_BYTES_MAX: usize = 32 << 20;
 
 /// Memory for bodies in transit.
 pub(in crate::cluster) struct BodyMemory {
@@ -25,6 +28,8 @@ pub(in crate::cluster) struct BodyMemory {
     pub(in crate::cluster) incoming: FairPool,
     /// For downloads.
     pub(in crate::cluster) outgoing: FairPool,
+    /// Limits how much of `outgoing` is used to read more than one range ahead.
+    pub(in crate::cluster) far_ahead: FairPool,
 }
 
 impl BodyMemory {
@@ -34,6 +39,7 @@ impl BodyMemory {
         Self {
             incoming: FairPool::new(half, SHARE_FACTOR),
             outgoing: FairPool::new(half, SHARE_FACTOR),
+            far_ahead: FairPool::new((half / 4).min(FAR_AHEAD_BYTES_MAX), SHARE_FACTOR),
         }
     }
 }

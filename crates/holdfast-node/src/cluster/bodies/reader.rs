@@ -4,7 +4,8 @@
 //! core, which picks a node that has it. So is a range that this disk fails to give in time: the core
 //! then finds the same damage, takes another copy, and repairs this one.
 //!
-//! **Invariants:** every byte has passed its checksum. At most one range is read ahead.
+//! **Invariants:** every byte has passed its checksum. At most [`AHEAD_COUNT_MAX`] ranges are read ahead,
+//! each in memory that was reserved for it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
-use holdfast_store::CachedRead;
+use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -26,9 +27,9 @@ use crate::cluster::requests::NO_REQUEST_ID;
 
 /// How long to try to read a range of a chunk, in milliseconds.
 const RANGE_DEADLINE_MS: u32 = 20_000;
-/// Bytes read at a time: enough to make the cost of a request small, few enough that many streams
-/// fit in memory.
-const RANGE_BYTES: u32 = 1024 * 1024;
+/// Ranges that are read from a disk or another node while the client takes an earlier one. Four cover a
+/// chunk, so the next chunk's node or disk is at work before this one's is done.
+const AHEAD_COUNT_MAX: usize = 4;
 /// Bytes taken from the page cache at a time. They stay in the processor's cache from the read over
 /// the checksum to the socket.
 const CACHED_BYTES: u32 = 256 * 1024;
@@ -37,7 +38,7 @@ const DISK_WAIT: Duration = Duration::from_millis(400);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
-    /// Reads a range at once, if the page cache has it.
+    /// Reads a range at once, if the page cache has it. An empty range only tests for its first byte.
     fn read_cached(&self, read: &ReadChunk) -> CachedRead;
 
     /// Begins to read a range from the disk. The channel closes if the read fails.
@@ -59,6 +60,24 @@ enum Reading {
     Core(JoinHandle<Option<Answer>>),
 }
 
+/// A piece after the one that the client takes.
+struct Ahead {
+    read: ReadChunk,
+    /// `None`: the page cache has the piece, so it is best read just before it is sent.
+    reading: Option<Reading>,
+    _memory: [Option<PoolShare>; 2],
+}
+
+impl Ahead {
+    const fn cached(read: ReadChunk) -> Self {
+        Self {
+            read,
+            reading: None,
+            _memory: [None, None],
+        }
+    }
+}
+
 /// Reads a range of a body, piece by piece.
 pub struct BodyReader {
     client: ClusterClient,
@@ -67,12 +86,12 @@ pub struct BodyReader {
     pieces: VecDeque<Piece>,
     /// An inline body, which needs no disk, or an error.
     ready: Option<Result<Bytes, ReadFault>>,
-    ahead: Option<(ReadChunk, Reading)>,
-    /// This disk was slow or failed, so the rest of the body does not wait for it.
+    /// The pieces before those in `pieces`.
+    ahead: VecDeque<Ahead>,
+    /// This disk was slow, so the rest of the body does not wait for it.
     avoids_disk: bool,
     /// Memory for the range that is read. Reserved with the first one.
     memory: Option<PoolShare>,
-    memory_ahead: Option<PoolShare>,
     on_loss: Option<Box<dyn FnOnce(ReadChunk) + Send + Sync>>,
 }
 
@@ -124,10 +143,9 @@ impl BodyReader {
             settings,
             pieces,
             ready: None,
-            ahead: None,
+            ahead: VecDeque::new(),
             avoids_disk: false,
             memory: None,
-            memory_ahead: None,
             on_loss: None,
         }
     }
@@ -146,13 +164,23 @@ impl BodyReader {
             self.pieces.clear();
             return Some(Err(fault));
         }
-        let (read, reading) = match self.ahead.take() {
-            Some(ahead) => ahead,
-            None => self.begin()?,
+        let (read, reading) = match self.ahead.pop_front() {
+            Some(Ahead {
+                read,
+                reading: Some(reading),
+                ..
+            }) => (read, reading),
+            Some(Ahead { read, .. }) => self.begin(read),
+            None => {
+                let piece = self.pieces.pop_front()?;
+                self.begin(self.request(piece))
+            }
         };
-        if self.memory_ahead.is_some() && !matches!(reading, Reading::Cached(_)) {
-            // The next piece is read while the client takes this one.
-            self.ahead = self.begin();
+        while self.ahead.len() < AHEAD_COUNT_MAX
+            && let Some(ahead) = self.read_ahead()
+        {
+            self.pieces.pop_front();
+            self.ahead.push_back(ahead);
         }
         let result = match self.finish(&read, reading).await {
             Ok(bytes) if bytes.len() == read.length as usize => Ok(bytes),
@@ -161,7 +189,7 @@ impl BodyReader {
         };
         if result.is_err() {
             self.pieces.clear();
-            self.ahead = None;
+            self.ahead.clear();
         }
         if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
             report(read);
@@ -179,38 +207,68 @@ impl BodyReader {
         let outgoing = &self.client.inner.bodies.outgoing;
         let memory = outgoing.reserve(self.tenant, (first.length + next / 2) as usize).await;
         self.memory = Some(memory.ok_or(ReadFault::Overloaded)?);
-        if next > 0 {
-            self.memory_ahead = outgoing.try_reserve(self.tenant, RANGE_BYTES as usize);
-        }
         Ok(())
     }
 
-    /// Begins to read the next piece, or takes its first bytes from the page cache.
-    fn begin(&mut self) -> Option<(ReadChunk, Reading)> {
-        let Piece { id, from, length } = self.pieces.pop_front()?;
-        let read = ReadChunk {
+    const fn request(&self, Piece { id, from, length }: Piece) -> ReadChunk {
+        ReadChunk {
             settings: self.settings,
             id,
             from,
             length,
-        };
-        if let Some(local) = self.client.inner.handler.local_chunks().filter(|_| !self.avoids_disk) {
-            // The piece ends at a block boundary, so that no block is read twice.
-            let taken = length.min(CACHED_BYTES - from % CACHED_BYTES);
-            let first = ReadChunk { length: taken, ..read };
-            match local.read_cached(&first) {
-                CachedRead::Hit(bytes) => {
-                    if taken < length {
-                        let (from, length) = (from + taken, length - taken);
-                        self.pieces.push_front(Piece { id, from, length });
-                    }
-                    return Some((first, Reading::Cached(bytes)));
-                }
-                CachedRead::Miss => return Some((read.clone(), Reading::Disk(local.read(&read)))),
-                CachedRead::Unavailable => {}
-            }
         }
-        Some((read.clone(), Reading::Core(self.ask_core(read))))
+    }
+
+    fn local_chunks(&self) -> Option<&dyn LocalChunks> {
+        self.client.inner.handler.local_chunks().filter(|_| !self.avoids_disk)
+    }
+
+    /// Begins to read the piece that is due, or takes its first bytes from the page cache.
+    fn begin(&mut self, read: ReadChunk) -> (ReadChunk, Reading) {
+        let Some(local) = self.local_chunks() else {
+            return (read.clone(), Reading::Core(self.ask_core(read)));
+        };
+        // The first bytes end at a block boundary, so that no block is read twice.
+        let taken = read.length.min(CACHED_BYTES - read.from % CACHED_BYTES);
+        let first = ReadChunk { length: taken, ..read };
+        match local.read_cached(&first) {
+            CachedRead::Hit(bytes) => {
+                if taken < read.length {
+                    let (from, length) = (read.from + taken, read.length - taken);
+                    self.ahead.push_front(Ahead::cached(ReadChunk { from, length, ..read }));
+                }
+                (first, Reading::Cached(bytes))
+            }
+            CachedRead::Miss => (read.clone(), Reading::Disk(local.read(&read))),
+            CachedRead::Unavailable => (read.clone(), Reading::Core(self.ask_core(read))),
+        }
+    }
+
+    /// Begins to read the first of `pieces`, unless it is cached. `None`: there is none, or no memory for it.
+    fn read_ahead(&self) -> Option<Ahead> {
+        let read = self.request(*self.pieces.front()?);
+        let probe = ReadChunk { length: 0, ..read };
+        let disk = match self.local_chunks().map(|local| (local, local.read_cached(&probe))) {
+            Some((_, CachedRead::Hit(_))) => return Some(Ahead::cached(read)),
+            Some((local, CachedRead::Miss)) => Some(local),
+            Some((_, CachedRead::Unavailable)) | None => None,
+        };
+        let (memory, bytes) = (&self.client.inner.bodies, read.length as usize);
+        let far_ahead = if self.ahead.iter().any(|ahead| ahead.reading.is_some()) {
+            Some(memory.far_ahead.try_reserve(self.tenant, bytes)?)
+        } else {
+            None
+        };
+        let outgoing = memory.outgoing.try_reserve(self.tenant, bytes)?;
+        let reading = match disk {
+            Some(disk) => Reading::Disk(disk.read(&read)),
+            None => Reading::Core(self.ask_core(read.clone())),
+        };
+        Some(Ahead {
+            read,
+            reading: Some(reading),
+            _memory: [Some(outgoing), far_ahead],
+        })
     }
 
     async fn finish(&mut self, read: &ReadChunk, reading: Reading) -> Result<Bytes, ReadFault> {
@@ -224,10 +282,13 @@ impl BodyReader {
                 return Ok(bytes);
             }
             Reading::Disk(bytes) => {
-                if let Ok(Ok(bytes)) = tokio::time::timeout(DISK_WAIT, bytes).await {
-                    return Ok(bytes);
+                let wait = if self.avoids_disk { Duration::ZERO } else { DISK_WAIT };
+                match tokio::time::timeout(wait, bytes).await {
+                    Ok(Ok(bytes)) => return Ok(bytes),
+                    // The chunk is damaged or absent, which says nothing about the next one.
+                    Ok(Err(_)) => {}
+                    Err(_) => self.avoids_disk = true,
                 }
-                self.avoids_disk = true;
                 self.ask_core(read.clone())
             }
             Reading::Core(request) => request,

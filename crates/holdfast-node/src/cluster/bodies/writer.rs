@@ -11,8 +11,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::wire::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
+use holdfast_store::buffers::BodyBuffer;
 
-use crate::buffers::BodyBuffer;
 use crate::clock::unix_ms;
 use crate::cluster::ClusterClient;
 use crate::cluster::fair_pool::{PoolShare, Tenant};
@@ -158,7 +158,7 @@ impl ChunkedWriter {
             self.chunk.extend_from_slice(&first);
         }
         while !bytes.is_empty() {
-            if self.chunk.len() == 0 {
+            if self.chunk.is_empty() {
                 self.chunk = self.next_buffer();
             }
             let free = CHUNK_BYTES as usize - self.chunk.len();

@@ -1,0 +1,234 @@
+//! Pools of buffers for large bodies in transit.
+//!
+//! Each MiB of a put or get passes through one buffer on each node that handles it. If these buffers
+//! were freed and allocated anew, they would move about in the allocator's memory, and the kernel would
+//! reclaim their pages and clear them again: 6 % of a large put's CPU. A pool hands out the buffer that
+//! was freed last. Its pages are still mapped and in the processor's cache, and its bytes are
+//! initialised, so a read or a cipher can fill it without zeroing it first.
+//!
+//! **Invariants:** a body shows only bytes that were filled since its buffer left the pool. Each pool
+//! keeps a bounded number of buffers, and releases them when the node becomes idle.
+
+use std::ops::{Deref, Range};
+
+use bytes::Bytes;
+use holdfast_core::types::content::CHUNK_BYTES;
+use parking_lot::Mutex;
+
+/// What direct reads and writes need of addresses, offsets and lengths.
+pub const ALIGNMENT_BYTES: usize = 4096;
+/// Room in each pooled buffer for rounding a range to whole checksum blocks and to pages.
+const SLACK_BYTES: usize = 80 << 10;
+/// Shorter buffers come from the allocator, which handles them well.
+const POOLED_BYTES_MIN: usize = 128 << 10;
+
+/// For pieces from the page cache, ranges and chunks. With one size, a piece would keep the memory of
+/// a chunk in use. The counts are what a node used at once under the loads that were measured.
+static POOLS: [Pool; 3] = [
+    Pool::new(256 << 10, 16),
+    Pool::new(1 << 20, 16),
+    Pool::new(CHUNK_BYTES as usize, 8),
+];
+
+/// Bytes that are being collected. It grows beyond its room like a vector.
+#[derive(Default)]
+pub struct BodyBuffer {
+    /// Its length is the number of initialised bytes. Those outside `filled` are of earlier bodies.
+    memory: Vec<u8>,
+    filled: Range<usize>,
+    pool: Option<&'static Pool>,
+}
+
+impl BodyBuffer {
+    /// An empty buffer with room for this many bytes. A large body begins at `page_offset` within a
+    /// page of memory, so that the store need not copy it ([`crate::body_offset`]).
+    #[must_use]
+    pub fn new(bytes: usize, page_offset: usize) -> Self {
+        let fits = |pool: &&Pool| (POOLED_BYTES_MIN..=pool.buffer_bytes - ALIGNMENT_BYTES).contains(&bytes);
+        match POOLS.iter().find(fits) {
+            Some(pool) => pool.take().aligned(page_offset),
+            None => Self::unpooled(bytes),
+        }
+    }
+
+    /// An empty buffer from the allocator, for one that lives long.
+    #[must_use]
+    pub fn unpooled(bytes: usize) -> Self {
+        Self {
+            memory: Vec::with_capacity(bytes),
+            filled: 0..0,
+            pool: None,
+        }
+    }
+
+    /// An empty buffer of any size that begins at a page, for a direct read.
+    pub(crate) fn page_aligned(bytes: usize) -> Self {
+        Self::new(bytes + ALIGNMENT_BYTES, 0).aligned(0)
+    }
+
+    fn aligned(mut self, page_offset: usize) -> Self {
+        let start = page_offset.wrapping_sub(self.memory.as_ptr().addr()) % ALIGNMENT_BYTES;
+        self.filled = start..start;
+        self.spare(0);
+        self
+    }
+
+    /// How many more bytes fit without moving the buffer.
+    #[must_use]
+    pub const fn room(&self) -> usize {
+        self.memory.capacity() - self.filled.end
+    }
+
+    pub fn extend_from_slice(&mut self, bytes: &[u8]) {
+        let (over_old, rest) = bytes.split_at(bytes.len().min(self.memory.len() - self.filled.end));
+        self.spare(over_old.len()).copy_from_slice(over_old);
+        self.memory.extend_from_slice(rest);
+        self.filled.end += bytes.len();
+    }
+
+    /// The next bytes, with arbitrary contents. Fill them, and then call [`Self::advance`].
+    pub fn spare(&mut self, bytes: usize) -> &mut [u8] {
+        let end = self.filled.end + bytes;
+        if self.memory.len() < end {
+            self.memory.resize(end, 0);
+        }
+        &mut self.memory[self.filled.end..end]
+    }
+
+    /// Adds this many bytes of [`Self::spare`], which the caller has filled.
+    pub fn advance(&mut self, bytes: usize) {
+        self.filled.end += bytes;
+        assert!(self.filled.end <= self.memory.len(), "only spare bytes can be added");
+    }
+
+    pub const fn clear(&mut self) {
+        self.filled.end = self.filled.start;
+    }
+
+    /// Turns the body into shared bytes. Its memory is reused once the last reference is dropped.
+    #[must_use]
+    pub fn into_bytes(mut self) -> Bytes {
+        match self.pool {
+            // A few bytes must not keep a whole buffer from reuse.
+            Some(_) if self.len() < POOLED_BYTES_MIN => Bytes::copy_from_slice(&self),
+            Some(_) => Bytes::from_owner(self),
+            None => {
+                self.memory.truncate(self.filled.end);
+                let mut bytes = Bytes::from(std::mem::take(&mut self.memory));
+                bytes::Buf::advance(&mut bytes, self.filled.start);
+                bytes
+            }
+        }
+    }
+}
+
+impl Deref for BodyBuffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.memory[self.filled.clone()]
+    }
+}
+
+impl AsRef<[u8]> for BodyBuffer {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
+impl Drop for BodyBuffer {
+    fn drop(&mut self) {
+        if let Some(pool) = self.pool.filter(|pool| pool.buffer_bytes == self.memory.capacity()) {
+            let mut kept = pool.kept.lock();
+            if kept.len() < pool.kept_count_max {
+                kept.push(std::mem::take(&mut self.memory));
+            }
+        }
+    }
+}
+
+/// Releases the buffers that are kept.
+pub fn release() {
+    for pool in &POOLS {
+        let released = std::mem::take(&mut *pool.kept.lock());
+        drop(released);
+    }
+}
+
+struct Pool {
+    buffer_bytes: usize,
+    kept_count_max: usize,
+    kept: Mutex<Vec<Vec<u8>>>,
+}
+
+impl Pool {
+    const fn new(body_bytes: usize, kept_count_max: usize) -> Self {
+        Self {
+            buffer_bytes: body_bytes + SLACK_BYTES,
+            kept_count_max,
+            kept: Mutex::new(Vec::new()),
+        }
+    }
+
+    fn take(&'static self) -> BodyBuffer {
+        let warm = self.kept.lock().pop();
+        BodyBuffer {
+            memory: warm.unwrap_or_else(|| Vec::with_capacity(self.buffer_bytes)),
+            filled: 0..0,
+            pool: Some(self),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_returns_with_its_last_slice_and_shows_nothing_of_its_earlier_body() {
+        static POOL: Pool = Pool::new(POOLED_BYTES_MIN, 2);
+        let mut buffer = POOL.take();
+        buffer.spare(POOLED_BYTES_MIN).fill(7);
+        buffer.advance(POOLED_BYTES_MIN);
+        let memory = buffer.as_ptr();
+        let slice = buffer.into_bytes().slice(1..3);
+        assert_eq!((slice.as_ref(), POOL.kept.lock().len()), (&[7, 7][..], 0));
+        drop(slice);
+        let mut again = POOL.take();
+        assert_eq!((again.as_ptr(), again.len()), (memory, 0));
+        again.extend_from_slice(b"few");
+        let few = again.into_bytes();
+        assert_eq!((few.as_ref(), POOL.kept.lock().len()), (&b"few"[..], 1));
+
+        let mut longer = POOL.take();
+        let body = vec![8; POOLED_BYTES_MIN + 5];
+        longer.extend_from_slice(&body);
+        assert!(longer.into_bytes() == body);
+        drop([POOL.take(), POOL.take(), POOL.take()]);
+        assert_eq!(POOL.kept.lock().len(), 2);
+    }
+
+    #[test]
+    fn a_large_body_begins_at_its_offset_in_a_page() {
+        let body = vec![7; CHUNK_BYTES as usize];
+        for offset in [0, 611, 4095] {
+            let mut buffer = BodyBuffer::new(body.len(), offset);
+            buffer.extend_from_slice(&body);
+            let bytes = buffer.into_bytes();
+            assert!(bytes == body && bytes.as_ptr().addr() % 4096 == offset, "{offset}");
+        }
+        for bytes in [4096, 1 << 20, 8 << 20] {
+            assert_eq!(BodyBuffer::page_aligned(bytes).spare(bytes).as_ptr().addr() % 4096, 0);
+        }
+    }
+
+    #[test]
+    fn a_buffer_comes_from_the_smallest_pool_that_fits_or_from_the_allocator() {
+        for bytes in [256 << 10, 1 << 20, 4 << 20] {
+            assert_eq!(BodyBuffer::new(bytes, 0).memory.capacity(), bytes + SLACK_BYTES);
+        }
+        for bytes in [0, POOLED_BYTES_MIN - 1, 5 << 20] {
+            assert_eq!(BodyBuffer::new(bytes, 0).room(), bytes);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Which reads of chunks use the page cache, and that every way of reading checks its bytes.
+
+use std::fs::File;
+use std::io::IoSliceMut;
+use std::os::unix::fs::FileExt;
+
+use holdfast_core::types::storage::{ChunkHeader, ReadError};
+use holdfast_store::{CachedRead, ChunkSlice, RANGE_BYTES};
+use rustix::io::{ReadWriteFlags, preadv2};
+
+use crate::subject::{OnDisk, Subject, chunk, next_token};
+
+fn read_cached(store: &OnDisk, header: &ChunkHeader, from: u32, length: u32) -> CachedRead {
+    store.engine.as_ref().expect("open").read_cached(ChunkSlice {
+        partition: header.partition,
+        id: header.id,
+        from,
+        length,
+    })
+}
+
+fn segment(store: &OnDisk) -> File {
+    let path = store.directory.join("segments/00000001.seg");
+    File::options().read(true).write(true).open(path).expect("exists")
+}
+
+#[test]
+fn a_large_range_enters_the_page_cache_with_its_third_read() {
+    let mut store = OnDisk::new("admission");
+    let (header, body) = chunk(1, 3 << 20);
+    assert_eq!(store.write_chunk(&header, &body), Ok(()));
+    let (from, length) = (RANGE_BYTES + 7, RANGE_BYTES - 9);
+    let range = body.slice(from as usize..(from + length) as usize);
+    assert!(
+        store.read_chunk(&header, 0, u32::MAX) == Ok(Some(body)),
+        "as a scrub reads"
+    );
+    assert_eq!(read_cached(&store, &header, 0, 0), CachedRead::Miss);
+    for _ in 0..2 {
+        assert_eq!(read_cached(&store, &header, from, length), CachedRead::Miss);
+        assert!(store.read_chunk(&header, from, length) == Ok(Some(range.clone())));
+    }
+    assert!(store.read_chunk(&header, from, length) == Ok(Some(range.clone())));
+    assert_eq!(read_cached(&store, &header, 0, length), CachedRead::Miss);
+    let file = segment(&store);
+    if preadv2(&file, &mut [IoSliceMut::new(&mut [0])], 1 << 60, ReadWriteFlags::NOWAIT).is_ok() {
+        assert!(read_cached(&store, &header, from, length) == CachedRead::Hit(range));
+        assert_eq!(read_cached(&store, &header, from, 0), CachedRead::Hit("".into()));
+        file.write_all_at(b"damage", 3 << 19).expect("written");
+        assert_eq!(read_cached(&store, &header, from, length), CachedRead::Unavailable);
+    }
+}
+
+#[test]
+fn the_first_read_of_a_range_finds_damage_like_the_later_ones() {
+    let mut store = OnDisk::new("first-read");
+    let (header, body) = chunk(1, 1 << 20);
+    assert_eq!(store.write_chunk(&header, &body), Ok(()));
+    segment(&store).write_all_at(b"damage", 1 << 19).expect("written");
+    for _ in 0..3 {
+        assert_eq!(store.read_chunk(&header, 0, RANGE_BYTES), Err(ReadError::Corrupt));
+    }
+}
+
+/// Removals and repeated writes read on other threads, so a later job could overtake them.
+#[test]
+fn writes_and_removals_of_one_chunk_keep_their_order_and_end_before_the_engine() {
+    let mut store = OnDisk::new("order");
+    let chunks = [chunk(1, 300_000), chunk(2, 40_000)];
+    let places: Vec<_> = chunks.iter().map(|(header, _)| (header.partition, header.id)).collect();
+    for _ in 0..5 {
+        store.storage().remove_chunks(next_token(), places.clone());
+        for (header, body) in chunks.iter().chain(&chunks) {
+            store.storage().write_chunk(next_token(), header.clone(), body.clone());
+        }
+    }
+    store.storage().remove_chunks(next_token(), places[1..].to_vec());
+    store.reopen();
+    assert!(store.read_chunk(&chunks[0].0, 0, u32::MAX) == Ok(Some(chunks[0].1.clone())));
+    assert_eq!(store.read_chunk(&chunks[1].0, 0, u32::MAX), Ok(None));
+}
