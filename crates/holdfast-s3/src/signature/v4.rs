@@ -30,6 +30,9 @@ pub(super) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// Largest difference between the clocks of client and server.
 pub(super) const SKEW_S_MAX: u64 = 15 * 60;
+/// How many headers SDKs sign, and how long their canonical requests are. Buffers of this size rarely grow.
+const USUAL_HEADERS_MAX: usize = 16;
+const USUAL_REQUEST_BYTES_MAX: usize = 768;
 
 /// Reads the signature in `Authorization`.
 pub fn of_header(head: &Parts, query: &Parameters, now_s: u64) -> S3Result<Signature> {
@@ -239,7 +242,8 @@ pub(super) struct SignedHead {
 impl SignedHead {
     pub(super) fn new(head: &Parts, query: &Parameters, scope: Scope, listed: &str, payload: &str) -> S3Result<Self> {
         let listed = listed.to_ascii_lowercase();
-        let mut names: Vec<&str> = listed.split(';').collect();
+        let mut names = Vec::with_capacity(USUAL_HEADERS_MAX);
+        names.extend(listed.split(';'));
         // A long header that is listed many times would make the canonical request huge.
         names.sort_unstable();
         names.dedup();
@@ -248,28 +252,30 @@ impl SignedHead {
                 .because("The header host must be signed.")
                 .with("HeadersNotSigned", "host"));
         }
-        let mut rest = canonical_query(query);
-        rest.reserve(512);
+        let decoded = url::decode(head.uri.path())?;
+        let (method, path) = (head.method.as_str(), url::encode_path(&decoded));
+        let mut request = String::with_capacity(USUAL_REQUEST_BYTES_MAX);
+        request.extend([method, "\n", &path]);
+        let path_end = request.len();
+        request.extend(["\n", &canonical_query(query)]);
         for name in &names {
             let value = if *name == "host" {
                 Some(request::host(head))
             } else {
                 headers::value(&head.headers, *name)
             };
-            rest.extend(["\n", name, ":"]);
+            request.extend(["\n", name, ":"]);
             for (at, word) in value.unwrap_or_default().split_ascii_whitespace().enumerate() {
-                rest.extend([if at == 0 { "" } else { " " }, word]);
+                request.extend([if at == 0 { "" } else { " " }, word]);
             }
         }
         let headers = names.join(";");
-        let with_path = |path: &str| [head.method.as_str(), path, &rest, "", &headers, payload].join("\n");
-        let decoded = url::decode(head.uri.path())?;
-        let path = url::encode_path(&decoded);
+        request.extend(["\n\n", &headers, "\n", payload]);
         Ok(Self {
             scope,
-            canonical_request: with_path(&path),
             as_sent: (path != head.uri.path() && url::has_valid_escapes(head.uri.path()))
-                .then(|| with_path(head.uri.path())),
+                .then(|| [method, "\n", head.uri.path(), &request[path_end..]].concat()),
+            canonical_request: request,
             headers,
             payload: payload.to_owned(),
             is_under_prefix: head
