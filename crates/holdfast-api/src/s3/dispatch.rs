@@ -31,19 +31,18 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) async fn run(&self, operation: S3Operation, body: DecodedBody) -> S3Result<Response<Body>> {
+    pub(super) async fn run(&self, operation: S3Operation, mut body: DecodedBody) -> S3Result<Response<Body>> {
         let is_conditional = operation.is_conditional_write();
-        let result = self.dispatch(operation, body).await;
+        let result = self.dispatch(operation, &mut body).await;
         result.map_err(|error| errors::retry_conflict(error, &self.request, is_conditional))
     }
 
-    async fn dispatch(&self, operation: S3Operation, mut body: DecodedBody) -> S3Result<Response<Body>> {
+    async fn dispatch(&self, operation: S3Operation, body: &mut DecodedBody) -> S3Result<Response<Body>> {
         use S3Operation as Op;
-        let body = &mut body;
-        // All operations but get and put are boxed, so that they do not enlarge the future of those two.
+        // Each operation is boxed, so that a request does not pay for copies of the largest future.
         let answer: BoxFuture<'_, S3Result<S3Response>> = match operation {
-            Op::ReadObject(options) => return self.read_object(options).await,
-            Op::PutObject(headers, conditions) => return self.put_object(headers, conditions, body).await,
+            Op::ReadObject(options) => return Box::pin(self.read_object(options)).await,
+            Op::PutObject(headers, conditions) => return Box::pin(self.put_object(headers, conditions, body)).await,
             Op::PostObject(headers, success) => Box::pin(self.post_object(headers, success, body)),
             Op::CopyObject(source, changes, conditions) => Box::pin(self.copy_object(source, changes, conditions)),
             Op::DeleteObject(conditions) => Box::pin(self.delete_object(conditions)),

@@ -120,7 +120,7 @@ impl S3App {
         let source = connection.source_of(&head);
         let host = UnlistedHost::of(&head, &self.endpoint, &self.own_names).filter(|_| website.is_none());
         let source = source.with_request_id(log.request_id());
-        // These futures are boxed, so that they do not enlarge the future of every other request.
+        // These futures are boxed, because each future is copied into the one that awaits it, at every level.
         let cors = if cors::applies_to(&head) && (website.is_some() || !self.is_for_service(&head)) {
             Some(Box::pin(self.cors_headers(&head, website.as_deref())).await)
         } else {
@@ -136,7 +136,7 @@ impl S3App {
                 Box::pin(self.serve_website(bucket, &head, source, log.note())).await
             }
             _ => {
-                let answer = self.answer(head, host.as_ref(), source, body, connection, &log).await;
+                let answer = Box::pin(self.answer(head, host.as_ref(), source, body, connection, &log)).await;
                 answer.map_err(|error| host.iter().fold(error, |error, host| host.explain(error)))
             }
         };
@@ -208,7 +208,7 @@ impl S3App {
         };
         let parsed = match row.body {
             BodyKind::Form => Box::pin(self.receive_form(arrival, request, body)).await,
-            _ => self.receive(arrival, request, body).await,
+            _ => Box::pin(self.receive(arrival, request, body)).await,
         };
         let ParsedRequest {
             request,
