@@ -27,8 +27,10 @@ fn is_unsafe(c: char) -> bool {
 }
 
 fn replace(text: &str, must_escape: impl Fn(char) -> bool, escape: impl Fn(u32) -> String) -> Cow<'_, str> {
-    // Every field of the access log passes here, and nearly all are printable ASCII.
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) || !text.contains(&must_escape) {
+    // Every line of the access log passes here, and nearly all are printable ASCII. Without an early exit, the
+    // compiler checks many bytes at once.
+    let is_printable = text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    if is_printable || !text.contains(&must_escape) {
         return Cow::Borrowed(text);
     }
     let mut shown = String::with_capacity(text.len() + 8);

@@ -36,11 +36,6 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Measured in `allocator.rs`.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     allocator::configure();
     let cli = cli::Cli::parse();

@@ -19,6 +19,9 @@ use http_body::{Body, Frame, SizeHint};
 use super::client_io::ResponseGuard;
 use super::{ConnectionInfo, status_in_trailers};
 
+/// The target of the access log's lines.
+pub const ACCESS_TARGET: &str = "access";
+
 /// Operation and client of a request, filled in by the handlers. Travels in the request's
 /// extensions.
 #[derive(Clone, Default)]
@@ -143,7 +146,7 @@ impl Drop for AccessLogEntry {
             took,
         });
         tracing::info!(
-            target: "access",
+            target: ACCESS_TARGET,
             front_end = self.front_end,
             request_id = %self.request_id,
             method = %self.method,

@@ -17,7 +17,7 @@ mod shutdown;
 pub(crate) mod tls;
 mod wrong_port;
 
-pub use access_log::RequestInfo;
+pub use access_log::{ACCESS_TARGET, RequestInfo};
 pub(crate) use access_log::{AccessLogEntry, MeteredBody};
 pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection_info::ConnectionInfo;

@@ -22,6 +22,7 @@ pub fn restart() -> Failure {
                 .with_advice("start this node");
         }
     };
+    super::logging::flush();
     let error = Command::new(program).args(std::env::args_os().skip(1)).exec();
     Failure::io("this node must restart, and its program cannot be started", &error).with_advice("start this node")
 }

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
+use crate::allocator;
 use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
 use crate::server::client_limits::{self, ClientLimits};
@@ -47,7 +48,7 @@ pub fn run(
     let is_json = config.log_format == LogFormat::Json;
     machine::check_clock()?;
     let limits = client_limits::choose(&config, machine::raise_open_files());
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let runtime = allocator::with_thread_caches(&mut tokio::runtime::Builder::new_multi_thread())
         .enable_all()
         .thread_name("holdfast")
         .build()
@@ -55,6 +56,7 @@ pub fn run(
     let ended = runtime.block_on(service(config, limits));
     // Tasks that outlived the drain are not waited for. They hold nothing that is not synced.
     runtime.shutdown_timeout(Duration::from_secs(1));
+    logging::flush();
     if let Err(failure) = &ended
         && is_json
     {

@@ -53,6 +53,7 @@ pub fn exit_on_next_stop() {
         if let Ok(mut signals) = Signals::listen() {
             signals.stop_requested().await;
             tracing::warn!("second request to stop: exiting at once");
+            super::logging::flush();
             std::process::exit(Exit::Interrupted as i32);
         }
     });

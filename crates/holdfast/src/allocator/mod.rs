@@ -12,7 +12,15 @@
 //! only set while it has the default value that we know. If the numbers change, nothing is set, and
 //! the test below fails.
 
+#[cfg(feature = "mimalloc")]
+#[expect(unsafe_code, reason = "an allocator has no safe interface")]
+mod thread_cache;
+
 use std::time::Duration;
+
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: thread_cache::CachedMiMalloc = thread_cache::CachedMiMalloc;
 
 /// Call this before there are other threads.
 pub fn configure() {
@@ -20,6 +28,15 @@ pub fn configure() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     #[cfg(feature = "mimalloc")]
     replace_default(PURGE_DELAY, PURGE_DELAY_DEFAULT_MS, PURGE_DELAY_MS);
+}
+
+/// Gives each thread of a runtime a cache of small blocks, for as long as it runs.
+pub fn with_thread_caches(runtime: &mut tokio::runtime::Builder) -> &mut tokio::runtime::Builder {
+    #[cfg(feature = "mimalloc")]
+    runtime
+        .on_thread_start(thread_cache::enable)
+        .on_thread_stop(thread_cache::disable);
+    runtime
 }
 
 /// `mi_option_purge_delay`, and its default in version 3.
@@ -31,16 +48,18 @@ const PURGE_DELAY_DEFAULT_MS: i64 = 1000;
 #[cfg(feature = "mimalloc")]
 const PURGE_DELAY_MS: i64 = 500;
 
-/// How long a thread stays busy after returning its memory, so that another thread takes the next
-/// task.
+/// How long a thread stays busy before it returns its memory. Meanwhile the other threads take the other
+/// tasks and clear their caches, whose blocks would keep pages of this thread in use.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Asks all threads of the runtime to return unused memory. Call it within the runtime.
 pub fn release_all() {
     for _ in 0..tokio::runtime::Handle::current().metrics().num_workers() {
         tokio::spawn(async {
-            release();
+            #[cfg(feature = "mimalloc")]
+            thread_cache::clear();
             std::thread::sleep(PAUSE);
+            release();
         });
     }
 }

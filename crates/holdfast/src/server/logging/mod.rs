@@ -3,6 +3,11 @@
 //! **Invariant.** Control characters are escaped here, for all fields of all events, so no other code
 //! needs to know whether its text comes from a client.
 
+mod access_line;
+mod output;
+
+pub use output::flush;
+
 use std::io::IsTerminal;
 use std::{fmt, io};
 
@@ -10,23 +15,30 @@ use holdfast_api::http::LOG_DIRECTIVES;
 use holdfast_node::escape::{escape_control, escape_control_in_json};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::fmt::time::SystemTime;
 
 use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
+use access_line::PlainFormat;
+use output::LogOutput;
 
 pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     let filter = filter(&config.log)?;
+    let output = LogOutput::start().map_err(|error| Failure::io("threads cannot be started", &error))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
         .with_timer(SystemTime)
         .with_ansi(std::io::stderr().is_terminal());
     let started = match config.log_format {
-        LogFormat::Plain => lines.fmt_fields(EscapedFields).try_init(),
+        LogFormat::Plain => lines
+            .with_writer(output)
+            .fmt_fields(EscapedFields)
+            .event_format(PlainFormat::new(SystemTime))
+            .try_init(),
         LogFormat::Json => lines
-            .with_writer(|| EscapedJson(io::stderr()))
+            .with_writer(EscapedJson(output))
             .json()
             .flatten_event(true)
             .with_current_span(false)
@@ -60,6 +72,18 @@ impl fmt::Write for EscapedText<'_> {
 
 /// Each write is one whole line, so no character is split between two writes.
 struct EscapedJson<W>(W);
+
+impl<'a, W: MakeWriter<'a>> MakeWriter<'a> for EscapedJson<W> {
+    type Writer = EscapedJson<W::Writer>;
+
+    fn make_writer(&'a self) -> Self::Writer {
+        EscapedJson(self.0.make_writer())
+    }
+
+    fn make_writer_for(&'a self, event: &tracing::Metadata<'_>) -> Self::Writer {
+        EscapedJson(self.0.make_writer_for(event))
+    }
+}
 
 impl<W: io::Write> io::Write for EscapedJson<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {

@@ -1,0 +1,154 @@
+//! Writes log lines to standard error, and those of a busy access log in batches.
+//!
+//! A system call for each line of the access log costs 2 % of a small get.
+//!
+//! **Invariants:** lines keep their order, and no line is split between two writes. Only lines of the access
+//! log wait, and only if they follow another line within [`DELAY`].
+//!
+//! **Weak**: a process that is killed loses the lines that wait.
+
+use std::io::{self, Write};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use tracing::Metadata;
+use tracing_subscriber::fmt::MakeWriter;
+
+use super::access_line::is_access;
+
+/// How long a line may wait for others. With 10 ms, waking the thread cost 1 % of a small get.
+const DELAY: Duration = Duration::from_millis(50);
+/// `PIPE_BUF` of Linux. A pipe may mix a longer write with those of other processes.
+const BATCH_BYTES_MAX: usize = 4096;
+
+static BATCH: Mutex<Batch> = Mutex::new(Batch::new());
+
+fn batch() -> MutexGuard<'static, Batch> {
+    BATCH.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Writes the lines that wait. Call it before the process ends.
+pub fn flush() {
+    batch().flush(&mut io::stderr());
+}
+
+/// Standard error, with a thread that writes the lines that have waited for [`DELAY`].
+pub(super) struct LogOutput {
+    flusher: Thread,
+}
+
+impl LogOutput {
+    pub(super) fn start() -> io::Result<Self> {
+        let flusher = thread::Builder::new().name("log".into()).spawn(|| {
+            loop {
+                thread::park();
+                thread::sleep(DELAY);
+                flush();
+            }
+        })?;
+        Ok(Self {
+            flusher: flusher.thread().clone(),
+        })
+    }
+}
+
+impl<'a> MakeWriter<'a> for LogOutput {
+    type Writer = LineWriter<'a>;
+
+    fn make_writer(&'a self) -> LineWriter<'a> {
+        LineWriter { flusher: None }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> LineWriter<'a> {
+        LineWriter {
+            flusher: is_access(event).then_some(&self.flusher),
+        }
+    }
+}
+
+/// Takes one whole line with each write.
+pub(super) struct LineWriter<'a> {
+    /// `None`: the line must not wait.
+    flusher: Option<&'a Thread>,
+}
+
+impl Write for LineWriter<'_> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let waits = batch().add(line, self.flusher.is_some(), Instant::now(), &mut io::stderr());
+        if let Some(flusher) = self.flusher.filter(|_| waits) {
+            // This takes a system call only if the thread is parked.
+            flusher.unpark();
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        flush();
+        Ok(())
+    }
+}
+
+struct Batch {
+    lines: Vec<u8>,
+    last_line_at: Option<Instant>,
+}
+
+impl Batch {
+    const fn new() -> Self {
+        Self {
+            lines: Vec::new(),
+            last_line_at: None,
+        }
+    }
+
+    /// Returns whether the line waits for a flush.
+    fn add(&mut self, line: &[u8], may_wait: bool, now: Instant, out: &mut impl Write) -> bool {
+        if self.lines.len() + line.len() > BATCH_BYTES_MAX {
+            self.flush(out);
+        }
+        self.lines.extend_from_slice(line);
+        let is_busy = self.last_line_at.replace(now).is_some_and(|last| now < last + DELAY);
+        let waits = may_wait && is_busy;
+        if !waits {
+            self.flush(out);
+        }
+        waits
+    }
+
+    fn flush(&mut self, out: &mut impl Write) {
+        // If the log cannot be written, there is nowhere to report that.
+        let _ = out.write_all(&self.lines);
+        self.lines.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_access_lines_in_quick_succession_wait_and_all_keep_their_order() {
+        let (mut batch, mut out, now) = (Batch::new(), Vec::new(), Instant::now());
+        assert!(!batch.add(b"first\n", true, now, &mut out));
+        assert!(batch.add(b"second\n", true, now, &mut out));
+        assert_eq!(out, b"first\n");
+        assert!(!batch.add(b"warning\n", false, now, &mut out));
+        assert!(!batch.add(b"later\n", true, now + DELAY, &mut out));
+        assert_eq!(out, b"first\nsecond\nwarning\nlater\n");
+    }
+
+    #[test]
+    fn a_batch_has_whole_lines_and_fits_into_one_write_to_a_pipe() {
+        let (mut batch, mut out, now) = (Batch::new(), Vec::new(), Instant::now());
+        let line = [b'a'; 1000];
+        let mut writes = Vec::new();
+        for _ in 0..10 {
+            batch.add(&line, true, now, &mut out);
+            writes.push(std::mem::take(&mut out).len());
+        }
+        assert_eq!(writes, [1000, 0, 0, 0, 0, 4000, 0, 0, 0, 4000]);
+        batch.flush(&mut out);
+        assert_eq!(out, line);
+    }
+}
