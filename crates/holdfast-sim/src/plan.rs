@@ -166,6 +166,8 @@ pub struct SeedPlan {
     /// In a racing run, so many of a thousand reads and steps of rounds are lost. Homes then differ
     /// for long enough to be seen.
     pub round_loss: u64,
+    /// So many of a thousand loads of rows must wait for the disk. The others find their rows cached.
+    pub cold_loads: u64,
     /// `None`: the founders stay the members.
     pub changes: Option<ChangePlan>,
 }
@@ -252,6 +254,7 @@ impl SeedPlan {
             kernel_unknown: rng.per_mille(150),
             holds: Rng::new(seed, Stream::Holding).per_mille(500),
             has_gateway: Rng::new(seed, Stream::Gateway).per_mille(300),
+            cold_loads: *Rng::new(seed, Stream::Loads).pick(&[0, 0, 100, 1_000]),
             round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
             message_life_ms: if forgets { SHORT_LIFE_MS } else { MESSAGE_LIFE_MS },
             changes: None,

@@ -31,6 +31,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::LostDiskAnswers, 7),
     (Planted::RefutationLeftOut, 0),
     (Planted::HearsayBelieved, 269),
+    (Planted::RowsNotLoaded, 0),
     (Planted::MajorityOfOne, 2),
     (Planted::ProposalLeftUnfinished, 4),
     (Planted::StandInVotes, 2),

@@ -41,6 +41,8 @@ pub enum Stream {
     ChangePlan = 13,
     /// What operators do, and the faults that are aimed at it.
     Changes = 14,
+    /// Which rows are in no cache, and how long the disk takes to read them.
+    Loads = 15,
 }
 
 impl Rng {

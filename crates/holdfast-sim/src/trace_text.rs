@@ -243,6 +243,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",
         Input::Synced(_) => "synced",
+        Input::Loaded(..) => "loaded",
         Input::ChunkWritten(..) => "chunk written",
         Input::ChunkRead(..) => "chunk read",
         Input::ChunksRemoved(..) => "chunks removed",

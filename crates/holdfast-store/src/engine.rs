@@ -3,21 +3,23 @@
 //!
 //! One thread syncs the journal, one appends chunks, a pool reads chunks, and fjall has one that
 //! flushes and compacts. All of them sleep if there is nothing to do. `Storage` methods run on the
-//! caller's thread, which holds the lock of the node; none of them waits for a sync or calls back.
+//! caller's thread. None of them waits for a sync or calls back, but reads of rows wait for the disk.
 //!
 //! When the last clone is dropped, the engine syncs what was written, completes and reports the
 //! waiting chunk writes, and drops the waiting reads. A killed process does none of this, and still
 //! loses no acknowledged write.
 
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
-use parking_lot::Mutex;
+use holdfast_core::wire::load::Load;
 
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{entry_range, header_of, recover};
@@ -25,12 +27,16 @@ use crate::completions::{ChunkSlice, Completions};
 use crate::data_dir::DataDir;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
+use crate::loaded::LoadedRows;
 use crate::loss::LossMarker;
+use crate::nowait::if_cached;
 use crate::open_error::OpenError;
 use crate::options::Options;
+use crate::read_pool::ReadPool;
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
+use crate::write_queue::QueuedChange;
 
 /// The durable state of a node. Clones share it.
 #[derive(Clone)]
@@ -48,9 +54,10 @@ struct Shared {
     reader: Arc<ChunkReader>,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
-    /// The number of the last batch. Locked while a batch is written, so that numbers follow the
-    /// order of the journal.
-    last_write: Mutex<u64>,
+    /// The threads that load rows.
+    loaders: ReadPool,
+    loads_from_disk: AtomicU64,
+    blocking_reads: AtomicU64,
     /// Keeps the directory locked until everything else is closed.
     _data_dir: DataDir,
 }
@@ -63,6 +70,10 @@ pub struct Statistics {
     pub batches: u64,
     /// Writes that had to wait for flushes or compactions. Should be 0; an alarm watches it.
     pub write_stalls: u64,
+    /// Loads of rows that were in no cache.
+    pub loads_from_disk: u64,
+    /// Reads of rows that waited for the disk while they held the core's lock. Should stay near 0.
+    pub blocking_reads: u64,
 }
 
 impl Engine {
@@ -119,7 +130,9 @@ impl Engine {
             reader,
             completions,
             loss,
-            last_write: Mutex::new(0),
+            loaders: ReadPool::new("store-load", options),
+            loads_from_disk: AtomicU64::new(0),
+            blocking_reads: AtomicU64::new(0),
             _data_dir: data_dir,
         });
         let mut threads = Threads {
@@ -151,6 +164,59 @@ impl Engine {
         self.shared.reader.push(range, on_read);
     }
 
+    /// Loads rows on this thread, if all of them are cached. It never waits for the disk.
+    #[must_use]
+    pub fn load_cached(&self, load: &Load) -> Option<LoadedRows> {
+        if_cached(|| self.load(load))
+    }
+
+    /// A load that panics loads nothing. Its step then meets the same panic, which stops the node.
+    fn load(&self, load: &Load) -> LoadedRows {
+        catch_unwind(AssertUnwindSafe(|| LoadedRows::read(self, load))).unwrap_or_default()
+    }
+
+    /// Loads rows on another thread, which then calls `on_loaded`. If too many loads wait already, it is
+    /// called with an error.
+    pub fn load_in_background(
+        &self,
+        load: Arc<Load>,
+        on_loaded: impl FnOnce(Result<LoadedRows, ReadError>) + Send + 'static,
+    ) {
+        self.shared.loads_from_disk.fetch_add(1, Ordering::Relaxed);
+        // A load that waits must not keep the engine open.
+        let (threads, shared) = (Arc::downgrade(&self.threads), Arc::downgrade(&self.shared));
+        self.shared.loaders.submit(move |admitted| {
+            if let Some((threads, shared)) = threads.upgrade().zip(shared.upgrade()) {
+                on_loaded(admitted.map(|()| Self { threads, shared }.load(&load)));
+            }
+        });
+    }
+
+    pub(crate) fn count_blocking_read(&self) {
+        self.shared.blocking_reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Queues a batch. It cannot be read from the engine before [`Self::write_out`].
+    pub(crate) fn enqueue(&self, changes: impl Iterator<Item = QueuedChange>) -> WriteSeq {
+        self.shared.syncer.queue.push(changes)
+    }
+
+    /// The last batch that the kernel has, and that reads of the engine see.
+    pub(crate) fn written(&self) -> WriteSeq {
+        self.shared.syncer.queue.written()
+    }
+
+    /// Hands the queued batches up to this one to the kernel, so that a killed process cannot lose them.
+    /// Whether that has failed, [`Self::has_failed`] says.
+    pub fn write_out(&self, up_to: WriteSeq) {
+        self.shared.syncer.write_out(up_to, &self.shared.rows);
+    }
+
+    /// Has the queued batches up to this one written and synced in the background.
+    pub fn sync_soon(&self, up_to: WriteSeq) {
+        self.shared.syncer.request(up_to);
+    }
+
     #[must_use]
     pub fn gauge(&self) -> DiskGauge {
         DiskGauge {
@@ -166,6 +232,8 @@ impl Engine {
             journal_syncs: self.shared.syncer.sync_count(),
             batches: self.last_write().0,
             write_stalls: self.shared.rows.stall_count(),
+            loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
+            blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
         }
     }
 
@@ -197,6 +265,7 @@ impl Engine {
         self.shared.rows.empty_cache();
         self.shared.appender.enter_idle();
         self.shared.reader.pool.enter_idle();
+        self.shared.loaders.enter_idle();
     }
 
     /// How full the disk is. `None`: the system does not say.
@@ -238,21 +307,15 @@ impl Storage for Engine {
         let changes = batch
             .changes
             .into_iter()
-            .map(|(space, key, value)| (KeyspaceId::Space(space), key, value));
-        let mut last_write = self.shared.last_write.lock();
-        *last_write += 1;
-        if !self.shared.syncer.has_failed() {
-            match self.shared.rows.commit(changes) {
-                Ok(()) => self.shared.syncer.wrote(*last_write),
-                Err(failure) => self.shared.syncer.fail(failure),
-            }
-        }
-        WriteSeq(*last_write)
+            .map(|(space, key, value)| (KeyspaceId::Space(space), key.into(), value));
+        let seq = self.enqueue(changes);
+        self.write_out(seq);
+        self.sync_soon(seq);
+        seq
     }
 
     fn last_write(&self) -> WriteSeq {
-        let last_write = self.shared.last_write.lock();
-        WriteSeq(*last_write)
+        self.shared.syncer.queue.last()
     }
 
     fn is_full(&self) -> bool {
@@ -358,6 +421,7 @@ impl Threads {
 
 impl Drop for Threads {
     fn drop(&mut self) {
+        self.shared.loaders.stop();
         self.shared.appender.stop();
         self.shared.reader.pool.stop();
         self.shared.syncer.stop();

@@ -1,19 +1,21 @@
 //! The durable state of a node: implementations of `holdfast_core::types::storage::Storage`.
 //!
 //! There are two, and both pass the same tests (`tests/it`): [`Engine`] on a real disk, and
-//! [`MemoryStore`], which loses exactly what was not synced when the simulator crashes a node.
+//! [`MemoryStore`], which loses exactly what was not synced when the simulator crashes a node. A running
+//! node puts a [`BufferedStore`] before the engine, so that the core never waits for the disk.
 //!
 //! **Invariants**: what was acknowledged survives a power cut; what is returned has passed its
 //! checksum; damage is never reported as absence.
 //!
 //! This crate must not know the network, tokio, or the meaning of rows. It sees ordered bytes and
 //! immutable chunks.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 // Layer: what the engine takes and reports, and its access to files.
 pub mod buffers;
 mod completions;
 mod disk;
+mod nowait;
 mod open_error;
 mod options;
 mod read_pool;
@@ -27,23 +29,28 @@ mod space;
 
 // Layer: rows, and their group commit.
 mod gauge;
+mod loaded;
 mod row;
 mod rows;
 mod sync;
+mod write_queue;
 
 // Layer: chunks.
 mod chunks;
 
-// Layer: the two stores.
+// Layer: the stores.
+mod buffered;
 mod engine;
 pub mod memory;
 
+pub use buffered::BufferedStore;
 pub use buffers::ALIGNMENT_BYTES;
 pub use chunks::{CachedRead, RANGE_BYTES, body_offset};
 pub use completions::{ChunkSlice, Completions, StoreFailure};
 pub use data_dir::store_exists;
 pub use engine::{Engine, Statistics};
 pub use gauge::DiskGauge;
+pub use loaded::LoadedRows;
 pub use memory::MemoryStore;
 pub use open_error::OpenError;
 pub use options::Options;

@@ -5,8 +5,8 @@
 //! separation; values above 32 KiB, which chunks hold; and fjall's own `persist`, which blocks
 //! writers (see the module `sync`).
 //!
-//! A write stalls if fjall's flushes or compactions are behind. The caller holds the lock of the
-//! node, so every request waits. Each stall is counted and logged.
+//! If fjall's flushes or compactions are behind, writes stall: they are reported as durable later. Each
+//! stall is counted and logged. Reads and gossip go on.
 //!
 //! **Weak**: stalls can be made rare and ended (module `flush`), but not avoided. When fjall
 //! flushes a memtable, it syncs the journal under the mutex that writers need, which is one short
@@ -32,11 +32,12 @@ use crate::completions::StoreFailure;
 use crate::disk::Disk;
 use crate::journal;
 use crate::loss::LossMarker;
+use crate::nowait::has_missed;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
 
-/// A batch that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
+/// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
 /// shortest pause.
 const STALL: Duration = Duration::from_millis(50);
 /// Rows that a scan skips before it seeks. Opening an iterator costs as much as some dozen steps.
@@ -244,8 +245,11 @@ impl RowStore {
 
     /// Makes the changes visible together and hands them to the kernel, without a sync. If a key
     /// changes twice, the last change counts.
-    pub(crate) fn commit(&self, changes: impl IntoIterator<Item = Change>) -> Result<(), StoreFailure> {
-        let mut changes: Vec<Change> = changes.into_iter().collect();
+    pub(crate) fn commit<K: AsRef<[u8]> + Into<Slice>>(
+        &self,
+        changes: impl IntoIterator<Item = (KeyspaceId, K, Option<Bytes>)>,
+    ) -> Result<(), StoreFailure> {
+        let mut changes: Vec<_> = changes.into_iter().collect();
         keep_last_of_each_key(&mut changes);
         let mut batch = self.database.batch();
         let mut touched = [false; KeyspaceId::COUNT];
@@ -254,15 +258,25 @@ impl RowStore {
             touched[id.index()] = true;
             match value {
                 Some(value) => {
-                    let stored = row::encode(id.number(), &key, &value);
+                    let stored = row::encode(id.number(), key.as_ref(), &value);
                     batch.insert(keyspace, key, stored);
                 }
                 None => batch.remove(keyspace, key),
             }
         }
         let begun = Instant::now();
-        self.wait_for_room(&touched)?;
         let result = batch.commit();
+        self.note_wait(begun);
+        for (place, _) in touched.iter().enumerate().filter(|(_, touched)| **touched) {
+            if self.keyspaces[place].tree.active_memtable().size() > self.memtable_bytes_max[place] {
+                self.rotation_due.store(true, Ordering::Relaxed);
+            }
+        }
+        result.map_err(|error| fatal("writing the journal", &error))
+    }
+
+    /// Counts and logs a stall, if writes have waited long since `begun`.
+    fn note_wait(&self, begun: Instant) {
         let took = begun.elapsed();
         if took > STALL {
             self.stalls.fetch_add(1, Ordering::Relaxed);
@@ -271,12 +285,6 @@ impl RowStore {
                 "a write had to wait, because flushes or compactions are behind"
             );
         }
-        for (place, _) in touched.iter().enumerate().filter(|(_, touched)| **touched) {
-            if self.keyspaces[place].tree.active_memtable().size() > self.memtable_bytes_max[place] {
-                self.rotation_due.store(true, Ordering::Relaxed);
-            }
-        }
-        result.map_err(|error| fatal("writing the journal", &error))
     }
 
     /// Whether fjall still works. It reports a failure of its threads only when it is called.
@@ -325,7 +333,7 @@ impl RowStore {
 
 /// All changes of a batch have the same sequence number in fjall, so two changes of one key would
 /// be the same row written twice, in no defined order.
-fn keep_last_of_each_key(changes: &mut Vec<Change>) {
+fn keep_last_of_each_key<K: AsRef<[u8]>>(changes: &mut Vec<(KeyspaceId, K, Option<Bytes>)>) {
     if changes.len() < 2 {
         return;
     }
@@ -333,7 +341,7 @@ fn keep_last_of_each_key(changes: &mut Vec<Change>) {
     let mut keep: Vec<bool> = changes
         .iter()
         .rev()
-        .map(|(id, key, _)| seen.insert((*id, key.as_slice())))
+        .map(|(id, key, _)| seen.insert((*id, key.as_ref())))
         .collect();
     if keep.iter().all(|keep| *keep) {
         return;
@@ -362,6 +370,9 @@ fn corrupt(id: KeyspaceId, key: &[u8]) -> ReadError {
 }
 
 fn read_error(id: KeyspaceId, error: &fjall::Error) -> ReadError {
+    if has_missed() {
+        return ReadError::Overloaded;
+    }
     error!(keyspace = id.name(), %error, "a row cannot be read");
     match error {
         // A table file that is missing or too short is damage: the row was there.

@@ -1,7 +1,6 @@
 //! Group commit: one thread syncs the journal whenever something was written since the last sync.
 //!
-//! `write` hands its batch to the kernel before it returns, so only a power cut or a kernel crash
-//! can lose it. This thread then syncs through a file descriptor of its own. fjall's `persist`
+//! It first writes the batches that still wait in the queue. Then it syncs through a file descriptor of its own. fjall's `persist`
 //! would hold the mutex of the journal during the sync, and all writers would wait for it (about
 //! 0.4 ms each time). With our own descriptor they continue, and everything that they write
 //! meanwhile shares the next sync.
@@ -9,6 +8,7 @@
 //! The thread sleeps if everything is synced. A write sets its one timer. After some time without
 //! writes, memtables are flushed; some time later, their memory is released.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,11 +23,12 @@ use crate::loss::LossMarker;
 use crate::options::Options;
 use crate::rows::RowStore;
 use crate::space::FreeSpace;
+use crate::write_queue::WriteQueue;
 
 #[derive(Debug, Default)]
 struct SyncState {
-    /// The last batch that the kernel has.
-    written: u64,
+    /// The last batch that is to be synced.
+    wanted: u64,
     /// The last batch that the disk has.
     synced: u64,
     /// The next step to release memory when the node is idle.
@@ -52,7 +53,7 @@ enum Idle {
 }
 
 enum Task {
-    Sync { up_to: u64 },
+    Sync,
     Flush,
     Release,
     Fail(StoreFailure),
@@ -73,6 +74,7 @@ fn sync(journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
 pub(crate) struct Syncer {
     state: Mutex<SyncState>,
     wake: Condvar,
+    pub(crate) queue: WriteQueue,
     failed: AtomicBool,
     syncs: AtomicU64,
     idle_flush_after: Duration,
@@ -92,6 +94,7 @@ impl Syncer {
         Self {
             state: Mutex::default(),
             wake: Condvar::new(),
+            queue: WriteQueue::default(),
             failed: AtomicBool::new(false),
             syncs: AtomicU64::new(0),
             idle_flush_after: options.idle_flush_after,
@@ -102,10 +105,24 @@ impl Syncer {
         }
     }
 
-    /// The kernel has the batch with this number.
-    pub(crate) fn wrote(&self, seq: u64) {
+    /// Hands the queued batches to the kernel, unless it has the batch `up_to` already. From then on only
+    /// a power cut or a crash of the kernel can lose them.
+    pub(crate) fn write_out(&self, up_to: WriteSeq, rows: &RowStore) {
+        self.queue.write_out(up_to, |changes| {
+            if self.has_failed() {
+                return false;
+            }
+            // The batches have left the queue, so after a panic no later one may be reported as written.
+            let committed = catch_unwind(AssertUnwindSafe(|| rows.commit(changes.drain(..))))
+                .unwrap_or_else(|_| Err(StoreFailure::once("writing the journal", &"the row store panicked")));
+            committed.map_err(|failure| self.fail(failure)).is_ok()
+        });
+    }
+
+    /// Has the thread write and sync the batches up to this one.
+    pub(crate) fn request(&self, seq: WriteSeq) {
         let mut state = self.state.lock();
-        state.written = seq;
+        state.wanted = state.wanted.max(seq.0);
         state.idle = Idle::Flush;
         self.wake_up(&mut state);
     }
@@ -141,6 +158,7 @@ impl Syncer {
 
     /// Lets the thread sync what is written, and end.
     pub(crate) fn stop(&self) {
+        self.request(self.queue.last());
         let mut state = self.state.lock();
         state.stopping = true;
         self.wake_up(&mut state);
@@ -149,13 +167,11 @@ impl Syncer {
     pub(crate) fn run(&self, mut journal: Journal, rows: &RowStore) {
         loop {
             match self.next_task() {
-                Task::Sync { up_to } => match sync(&mut journal, rows) {
-                    Ok(()) => {
-                        self.synced(up_to);
-                        rows.rotate_full();
+                Task::Sync => {
+                    if let Err(failure) = self.sync_all(&mut journal, rows) {
+                        self.fail(failure);
                     }
-                    Err(failure) => self.fail(failure),
-                },
+                }
                 // These only release memory, and would stop the store if the disk had no room.
                 Task::Flush | Task::Release if self.space.is_exhausted() => {}
                 Task::Flush => match rows.flush_idle() {
@@ -182,12 +198,18 @@ impl Syncer {
         }
     }
 
-    fn synced(&self, up_to: u64) {
+    fn sync_all(&self, journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
+        rows.wait_for_room()?;
+        self.write_out(self.queue.last(), rows);
+        let WriteSeq(up_to) = self.queue.written();
+        sync(journal, rows)?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.state.lock().synced = up_to;
         if !self.has_failed() {
             self.completions.synced(WriteSeq(up_to));
         }
+        rows.rotate_full();
+        Ok(())
     }
 
     fn next_task(&self) -> Task {
@@ -198,8 +220,8 @@ impl Syncer {
                 if let Some(failure) = state.failure.take() {
                     return Task::Fail(failure);
                 }
-            } else if state.written > state.synced {
-                return Task::Sync { up_to: state.written };
+            } else if state.wanted > state.synced {
+                return Task::Sync;
             } else if state.stopping {
                 return Task::End;
             }

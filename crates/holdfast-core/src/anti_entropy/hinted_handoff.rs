@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::push::PushChunk;
 use crate::replica::chunks::keys::parse_chunk_key;
-use crate::replica::hints::Role;
+use crate::replica::hints::{Role, load_for_owed_keys};
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
@@ -24,8 +24,9 @@ use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::format::record::record_digest;
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReplicaWrite, WritePurpose, repair_write};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::request::WantedBodies;
 
 /// Records in flight to one home: enough to share the home's syncs, and too few to slow down
@@ -79,6 +80,8 @@ struct HandoffOp {
     /// The walk pauses until then, in monotonic microseconds.
     paused_until_us: Option<u64>,
     backoff_ms: u64,
+    /// The key of the next chunk to deliver, while its header is loaded.
+    next_hint: Option<Vec<u8>>,
     /// The chunk being delivered.
     chunk: Option<PushChunk>,
     timeout_us: u64,
@@ -93,6 +96,7 @@ impl HandoffOp {
             from: Vec::new(),
             paused_until_us: Some(step.now().after_ms(FIRST_WAIT_MS)),
             backoff_ms: FIRST_WAIT_MS,
+            next_hint: None,
             chunk: None,
             timeout_us: 0,
         }
@@ -120,6 +124,9 @@ impl HandoffOp {
             .count();
         let room = IN_FLIGHT_MAX.saturating_sub(in_flight);
         if room > 0 {
+            if let Some(suspended) = step.await_rows(load_for_owed_keys(Space::Hints, self.home, &self.from, room)) {
+                return suspended;
+            }
             let (places, is_end) = self.next_keys(step, Space::Hints, room);
             for key in &places {
                 if let Some((place, _)) = Place::parse(key) {
@@ -149,14 +156,27 @@ impl HandoffOp {
 
     fn next_chunk(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         loop {
-            let key = match self.next_keys(step, Space::ChunkHints, 1) {
-                (mut keys, _) if !keys.is_empty() => keys.remove(0),
-                (_, true) => return self.end_walk(step),
-                (_, false) => return Progress::Until(step.now().after_ms(WALK_PAUSE_MS)),
+            let Some(key) = self.next_hint.take() else {
+                if let Some(suspended) =
+                    step.await_rows(load_for_owed_keys(Space::ChunkHints, self.home, &self.from, 1))
+                {
+                    return suspended;
+                }
+                match self.next_keys(step, Space::ChunkHints, 1) {
+                    (mut keys, _) if !keys.is_empty() => self.next_hint = keys.pop(),
+                    (_, true) => return self.end_walk(step),
+                    (_, false) => return Progress::Until(step.now().after_ms(WALK_PAUSE_MS)),
+                }
+                continue;
             };
             let Some((partition, id)) = parse_chunk_key(&key) else {
                 continue;
             };
+            if let Some(suspended) = step.await_rows(Load::chunk(partition, id).and(Load::row(Space::ChunkHints, &key)))
+            {
+                self.next_hint = Some(key);
+                return suspended;
+            }
             let op = step.new_op();
             match PushChunk::begin(step.replica_mut(), op, partition, id) {
                 Ok(Some(chunk)) => self.chunk = Some(chunk),
@@ -208,6 +228,14 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
 
     fn is_background(&self) -> bool {
         true
+    }
+
+    /// The hint of the present chunk is struck off when the home confirms it.
+    fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        match (&self.chunk, event) {
+            (Some(chunk), OperationEvent::Reply(..)) => Load::row(Space::ChunkHints, &chunk.key()),
+            _ => Load::NONE,
+        }
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -284,8 +312,8 @@ impl DeliverOp {
             place,
             sent: Digest::default(),
             write: None,
-            content_ms: step.now().wall_ms,
-            timeout_us: step.now().after_ms(CONFIRM_WAIT_MS),
+            content_ms: 0,
+            timeout_us: 0,
         };
         step.spawned.push(Box::new(op));
     }
@@ -325,7 +353,16 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
         self.id
     }
 
+    fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        match event {
+            OperationEvent::Start => Load::key(&self.place, KeyRows::read(WantedBodies::All)),
+            OperationEvent::Reply(..) | OperationEvent::Timer => Load::row(Space::Hints, &self.place.row_key()),
+            _ => Load::NONE,
+        }
+    }
+
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        (self.content_ms, self.timeout_us) = (step.now().wall_ms, step.now().after_ms(CONFIRM_WAIT_MS));
         match self.read(step) {
             Ok(()) if self.write.is_some() => return self.send(step),
             Err(ReadError::Corrupt) => step.hints_mut().note_damaged(Space::Hints, &self.place.row_key()),

@@ -23,8 +23,9 @@ use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError};
+use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal, repair_write};
-use crate::wire::operation::{Operation, Progress};
+use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
 /// How long to wait for the homes, in milliseconds. A slower home is repaired another time.
@@ -235,7 +236,17 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         self.id
     }
 
+    /// The own copy is read at the start, and again when the merged record is written.
+    fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        match event {
+            OperationEvent::Start => Load::key(&self.place, KeyRows::ALL),
+            _ if self.waiting.is_empty() || matches!(event, OperationEvent::LayoutChanged) => Load::NONE,
+            _ => Load::key(&self.place, KeyRows::change(KeyChange::Any)),
+        }
+    }
+
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        self.deadline_us = step.now().after_ms(REPLY_WAIT_MS);
         let me = step.me();
         let homes: Vec<NodeId> = step
             .layout()

@@ -28,6 +28,7 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::repair::{Portion, RepairOfMember, RepairOfMemberState as State, RepairStage};
 use crate::types::storage::Space;
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
@@ -135,6 +136,22 @@ impl RepairAllOp {
         let (mut partition, mut after) = self.counted;
         let partitions = step.layout().partition_count();
         let last = partition.0.saturating_add(PARTITIONS_AT_ONCE);
+        let load = Load::scan(move |loader| {
+            let (mut after, mut counted) = (after, 0);
+            for partition in (partition.0..last).take_while(|number| usize::from(*number) < partitions) {
+                while counted < COUNTED_AT_ONCE {
+                    let headers = loader.chunks(Partition(partition), after.take(), HEADERS_AT_ONCE);
+                    counted += headers.len() as u64;
+                    match headers.get(HEADERS_AT_ONCE - 1) {
+                        Some(last) => after = Some(last.id),
+                        None => break,
+                    }
+                }
+            }
+        });
+        if let Some(suspended) = step.await_rows(load) {
+            return suspended;
+        }
         while usize::from(partition.0) < partitions && partition.0 < last && counted < COUNTED_AT_ONCE {
             let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE);
             let headers = headers.unwrap_or_default();

@@ -20,16 +20,18 @@ use crate::anti_entropy::scrub_memory::ScrubMemory;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::push::WHOLE_CHUNK;
 use crate::replica::chunks::ChunkWaiter;
-use crate::replica::fingerprints::COMPARED_SPACES;
+use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
 use crate::replica::parts::Parts;
+use crate::replica::rows::multipart::load_for_closed_uploads;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition, Tick};
 use crate::types::place::Place;
 use crate::types::repair::RepairStage;
 use crate::types::storage::{Batch, ChunkHeader, ReadError, Space};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId};
-use crate::wire::operation::{Operation, Progress};
+use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
 /// Pause between two steps after a start, in milliseconds. It is short because nothing can be
@@ -133,6 +135,7 @@ impl ScrubOp {
             self.is_on_demand = true;
             self.stage = Stage::Rows(0, None);
             self.headers.clear();
+            return Progress::Until(step.now().mono_us);
         }
         match self.stage.clone() {
             Stage::Fingerprints(at) => self.read_fingerprints(step, at),
@@ -302,6 +305,15 @@ fn remember(step: &mut AntiEntropyStep<'_>, memory: ScrubMemory) {
     step.disk_mut().write(batch, Tick(0));
 }
 
+/// What [`check_bodies`] reads.
+fn load_for_bodies(segment: &KeyRange) -> Load {
+    let rows = KeyRows {
+        rounds: false,
+        ..KeyRows::ALL
+    };
+    Load::keys_in(Space::Rows, &segment.from, end_of_scan(segment), usize::MAX, rows)
+}
+
 /// Reads the bodies of all records in a segment. Begins to repair a key whose record or bodies are
 /// damaged.
 pub(crate) fn check_bodies(step: &mut AntiEntropyStep<'_>, segment: &KeyRange) -> SegmentFindings {
@@ -344,6 +356,27 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
 
     fn is_background(&self) -> bool {
         true
+    }
+
+    fn load(&self, step: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        let space = |at: &usize| COMPARED_SPACES.get(*at).copied();
+        let load = match &self.stage {
+            _ if !matches!(event, OperationEvent::Start | OperationEvent::Timer) => None,
+            Stage::Fingerprints(at) => space(at).map(|space| step.fingerprints().load_for_next_segments(space)),
+            Stage::Rows(at, after) => space(at).and_then(|space| {
+                let segment = step.fingerprints().segment_after(space, after.as_deref())?;
+                Some(match space {
+                    Space::Rows => load_for_bodies(&segment),
+                    Space::Uploads => load_for_closed_uploads(&segment),
+                    _ => load_whole(space, &segment),
+                })
+            }),
+            &Stage::Chunks(partition, after) => self
+                .headers
+                .is_empty()
+                .then(|| Load::scan(move |loader| drop(loader.chunks(partition, after, HEADERS_AT_ONCE)))),
+        };
+        load.unwrap_or_default()
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

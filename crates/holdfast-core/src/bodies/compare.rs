@@ -10,7 +10,67 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{after_key, after_prefix};
+use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
+
+/// The partitions of a range that this node may share with `peer`, each with its part of the range and
+/// whether that is all of it.
+fn partitions_in(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Vec<(Partition, KeyRange, bool)> {
+    let partitions = step.layout().partition_count() as u64;
+    let number = |key: &[u8], default: u64| match key {
+        [] => default,
+        [high, low, ..] => u64::from(u16::from_be_bytes([*high, *low])),
+        [high] => u64::from(*high) << 8,
+    };
+    let (first, last) = (number(&range.from, 0), number(&range.to, partitions));
+    let part_of = |partition: Partition| {
+        let start = partition.0.to_be_bytes().to_vec();
+        let whole = KeyRange::new(start.clone(), after_prefix(start));
+        let part = whole.cut_to(range);
+        let is_whole = part == whole;
+        (part.to.is_empty() || part.from < part.to).then_some((partition, part, is_whole))
+    };
+    (first..partitions.min(last + 1))
+        .map(|number| Partition(number as u16))
+        .filter(may_share_chunks(step, peer))
+        .filter_map(part_of)
+        .collect()
+}
+
+/// What [`shared_chunk_pieces`] reads.
+pub(crate) fn load_for_chunk_pieces(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
+    let mut parts = partitions_in(step, peer, range);
+    parts.retain(|(partition, _, is_whole)| !is_whole || step.chunks().known_sums(*partition).is_none());
+    load_parts(parts)
+}
+
+/// The sum of [`shared_chunk_pieces`], if no header must be read for it.
+pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Fingerprint> {
+    let mut sum = Fingerprint::default();
+    for (partition, _, is_whole) in partitions_in(step, peer, range) {
+        let sums = step.chunks().known_sums(partition).filter(|_| is_whole)?;
+        let shared = sums
+            .iter()
+            .filter(|(bucket, _)| is_shared(step, peer, partition, *bucket));
+        shared.for_each(|(_, of_bucket)| sum.add(*of_bucket));
+    }
+    Some(sum)
+}
+
+/// What [`shared_chunks`] reads at most.
+pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
+    load_parts(partitions_in(step, peer, range))
+}
+
+fn load_parts(parts: Vec<(Partition, KeyRange, bool)>) -> Load {
+    Load::chunks(
+        parts
+            .into_iter()
+            .map(|(partition, part, _)| (partition, part))
+            .collect(),
+        usize::MAX,
+    )
+}
 
 /// Fingerprints of the chunks in a range that this node and `peer` should both hold: one for each
 /// partition, with its end.
@@ -19,23 +79,9 @@ pub(crate) fn shared_chunk_pieces(
     peer: NodeId,
     range: &KeyRange,
 ) -> Result<Vec<(Vec<u8>, Fingerprint)>, Refusal> {
-    let partitions = step.layout().partition_count() as u64;
-    let number = |key: &[u8], default: u64| match key {
-        [] => default,
-        [high, low, ..] => u64::from(u16::from_be_bytes([*high, *low])),
-        [high] => u64::from(*high) << 8,
-    };
-    let (first, last) = (number(&range.from, 0), number(&range.to, partitions));
     let mut pieces = Vec::new();
-    let in_range = (first..partitions.min(last + 1)).map(|number| Partition(number as u16));
-    for partition in in_range.filter(may_share_chunks(step, peer)) {
-        let start = partition.0.to_be_bytes().to_vec();
-        let whole = KeyRange::new(start.clone(), after_prefix(start));
-        let part = whole.cut_to(range);
-        if !part.to.is_empty() && part.from >= part.to {
-            continue;
-        }
-        let read = if part == whole {
+    for (partition, part, is_whole) in partitions_in(step, peer, range) {
+        let read = if is_whole {
             chunks_of_partition(step, peer, partition)
         } else {
             step.chunks()
@@ -69,11 +115,7 @@ pub(crate) fn shared_chunks(
     rows_max: usize,
 ) -> Result<RangeRows, Refusal> {
     let mut rows: Vec<(Vec<u8>, Digest)> = Vec::new();
-    let first = from
-        .get(..2)
-        .map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
-    let from_first = step.layout().partitions().skip(first.into());
-    for partition in from_first.filter(may_share_chunks(step, peer)) {
+    for (partition, ..) in partitions_in(step, peer, &KeyRange::new(from.to_vec(), to.to_vec())) {
         let mut after = last_chunk_before(partition, from);
         loop {
             let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE)?;

@@ -11,6 +11,7 @@ use crate::replica::step::Step;
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::after_key;
 use crate::types::planted::Planted;
+use crate::wire::load::Load;
 
 /// A chunk on this disk, and the members that must hold it.
 pub(crate) struct HeldChunk<'a> {
@@ -31,6 +32,25 @@ pub(crate) struct ChunkPage<'a> {
 }
 
 impl<'a> ChunkPage<'a> {
+    /// What [`Self::read`] reads.
+    pub(crate) fn load(step: &ReplicaStep<'_>, from: &[u8], count_max: usize) -> Load {
+        let (layout, from) = (step.config().layout.clone(), from.to_vec());
+        Load::scan(move |loader| {
+            let (first, mut room) = (
+                from.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes)),
+                count_max,
+            );
+            for partition in layout.partitions().skip(first.into()) {
+                room -= loader
+                    .chunks(partition, last_chunk_before(partition, &from), room)
+                    .len();
+                if room == 0 {
+                    break;
+                }
+            }
+        })
+    }
+
     /// Reads up to `count_max` chunks from a key on. A page spans partitions, because each page waits
     /// for a sync of its homes.
     pub(crate) fn read(step: &ReplicaStep<'a>, from: &[u8], count_max: usize) -> Self {

@@ -9,24 +9,39 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::garbage::ChunkRange;
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::storage::WriteSeq;
+use crate::types::storage::{Space, WriteSeq};
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 
 /// The most chunks that one message may name. Each may lie in a segment file of its own, and each of those
 /// is synced while writes wait.
 pub(crate) const CHUNKS_AT_ONCE: usize = 64;
 
-/// Removes up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
-/// is told when they are gone.
-fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
-    let layout = step.layout();
+/// The first [`CHUNKS_AT_ONCE`] chunks of these ranges.
+fn chunks_in(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) -> Vec<(Partition, ChunkId)> {
     let ids = ranges.iter().flat_map(|range| {
         (range.from..range.to).map(|index| ChunkId {
             part: range.part,
             index,
         })
     });
-    let chunks: Vec<(Partition, ChunkId)> = ids.map(|id| (chunk_partition(layout, id), id)).collect();
+    ids.take(CHUNKS_AT_ONCE)
+        .map(|id| (chunk_partition(step.layout(), id), id))
+        .collect()
+}
+
+/// What [`serve_removal`] reads: the hints that the chunks may have.
+pub(crate) fn load_for_removal(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) -> Load {
+    let mut chunks = chunks_in(step, ranges);
+    chunks.retain(|(partition, _)| step.hints().index().are_of(*partition));
+    let hint = |(partition, id)| Load::row(Space::ChunkHints, &chunk_key(partition, id));
+    chunks.into_iter().map(hint).collect()
+}
+
+/// Removes up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
+/// is told when they are gone.
+fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
+    let chunks = chunks_in(step, ranges);
     for (partition, id) in &chunks {
         if step.hints().index().are_of(*partition) {
             // An unreadable hint stays for now. Its handoff will find that the chunk is gone.

@@ -18,10 +18,11 @@ use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::NodeId;
 use crate::types::quorum::{QuorumState, Tally, Vote};
-use crate::types::storage::{ChunkHeader, ChunkWriteError, WriteSeq};
+use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
 use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, write_fault};
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
-use crate::wire::operation::{Layer, Operation, Progress};
+use crate::wire::operation::{Layer, Operation, OperationEvent, Progress};
 use crate::wire::request::{Answer, WriteChunk};
 
 /// Homes that have not answered are sent the chunk again after this long, in milliseconds. It may
@@ -201,6 +202,16 @@ where
 
     fn straggling_bytes(&self) -> Option<usize> {
         self.answered.then_some(self.body.len())
+    }
+
+    /// A node that is no home may become a stand-in, and then reads its hint for the chunk.
+    fn load(&self, step: &L::Step<'_>, event: &OperationEvent) -> Load {
+        let step = step.replica();
+        let is_home = self.tally.homes().any(|home| home == step.me());
+        if is_home && !matches!(event, OperationEvent::LayoutChanged) {
+            return Load::NONE;
+        }
+        Load::row(Space::ChunkHints, &chunk_key(self.header.partition, self.header.id))
     }
 
     fn start(&mut self, step: &mut L::Step<'_>) -> Progress {

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
-use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, Partition};
@@ -55,7 +54,7 @@ impl CountOp {
         }
     }
 
-    /// Counts what this node can, and asks other homes for the rest. Partitions that somebody is
+    /// Asks one home of each partition, this node if it is one. Partitions that somebody is
     /// still counting are asked for again under a new id, because an answer does not say which
     /// partitions it covers.
     fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
@@ -85,16 +84,6 @@ impl CountOp {
             };
             questions.entry(home).or_default().push(partition);
         }
-        if let Some(own) = questions.remove(&me) {
-            match step.rows_mut().count_in(self.settings.id, &own) {
-                Ok(count) => self.sum += count,
-                Err(_) => {
-                    self.avoid.push(me);
-                    self.partitions = questions.into_values().flatten().chain(own).collect();
-                    return self.ask(step);
-                }
-            }
-        }
         for (home, partitions) in questions {
             let bucket = self.settings.id;
             let message = Message::Count {
@@ -118,6 +107,14 @@ impl CountOp {
                 .after_ms(crate::wire::operation::RESEND_MS)
                 .min(self.deadline_us),
         )
+    }
+
+    /// Whether other homes can count all partitions that this node was asked for.
+    fn has_other_homes(&self, step: &CoordinatorStep<'_>, node: NodeId) -> bool {
+        self.asked.get(&node).into_iter().flatten().all(|partition| {
+            let mut homes = step.layout().homes(*partition, self.settings.copies());
+            homes.any(|home| home != node && step.is_up(home) && !self.avoid.contains(&home))
+        })
     }
 
     /// Asks other homes for the partitions that this node was asked to count.
@@ -157,6 +154,8 @@ impl Operation<CoordinatorLayer> for CountOp {
             return Progress::Done;
         }
         match self.asked.keys().next().copied() {
+            // The last home is asked again until the deadline: its disk may only be slow.
+            Some(slow) if !self.has_other_homes(step, slow) => self.ask(step),
             Some(slow) => self.give_up_on(step, slow),
             None => self.judge(step),
         }

@@ -5,6 +5,9 @@
 //! equal copy, which is the usual case, costs a few dozen bytes. Nodes that hold hints for the
 //! partition are asked as well, but do not count among the R (`hint_holders.rs`).
 //!
+//! The own copy is loaded first. If this node's disk is slow, other homes are asked in its place,
+//! as for any slow home.
+//!
 //! **Invariants.** The answer is *not found* only if a home says so. An error or a damaged copy is
 //! never *not found*.
 
@@ -28,6 +31,7 @@ use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
 use crate::types::storage::ReadError;
 use crate::wire::fault::read_fault;
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, WantedBodies};
@@ -56,6 +60,8 @@ pub(crate) struct GetOp {
     bodies: Vec<(Dot, Bytes)>,
     own_digest: Option<Digest>,
     own: Option<Record>,
+    begun_us: u64,
+    /// When other nodes were first asked.
     asked_us: u64,
     deadline_us: u64,
     refusal: Option<Refusal>,
@@ -66,6 +72,17 @@ pub(crate) struct GetOp {
     asked_for_all: bool,
     /// This node's copy must not count: see [`Self::without_own_copy`].
     skips_own: bool,
+    /// What is being loaded from this node's disk.
+    loading: Option<OwnRead>,
+    /// Other nodes are asked. They are not while the own copy may still be loaded in time.
+    asks_others: bool,
+}
+
+/// What this node holds of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum OwnRead {
+    Copy,
+    Hint,
 }
 
 impl GetOp {
@@ -86,12 +103,15 @@ impl GetOp {
             bodies: Vec::new(),
             own_digest: None,
             own: None,
+            begun_us: step.now().mono_us,
             asked_us: step.now().mono_us,
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
             refusal: None,
             hedges: 0,
             asked_for_all: false,
             skips_own: false,
+            loading: None,
+            asks_others: false,
         }
     }
 
@@ -102,8 +122,39 @@ impl GetOp {
 
     /// Begins, or starts again.
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.asked_us = step.now().mono_us;
-        self.read_own(step);
+        self.begun_us = step.now().mono_us;
+        (self.loading, self.asks_others) = (None, false);
+        let me = step.me();
+        if self.tally.get(me).is_none() {
+            if step.hints().index().are_of(self.place.partition) {
+                self.load_own(step, OwnRead::Hint);
+            }
+        } else if self.skips_own || self.abstains(step) {
+            self.tally.set(me, Vote::Down);
+        } else {
+            self.tally.set(me, Vote::Asked);
+            self.load_own(step, OwnRead::Copy);
+        }
+        if self.loading.is_some() {
+            self.next_wake(step)
+        } else {
+            self.ask_others(step)
+        }
+    }
+
+    fn abstains(&self, step: &CoordinatorStep<'_>) -> bool {
+        let Place { partition, bucket, .. } = self.place;
+        step.disk().refuse_if_abstaining(partition, bucket).is_err()
+    }
+
+    fn load_own(&mut self, step: &mut CoordinatorStep<'_>, own: OwnRead) {
+        if self.loading.replace(own).is_none() {
+            step.load_for(self.id, Load::key(&self.place, KeyRows::read(self.wanted)));
+        }
+    }
+
+    fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        (self.asks_others, self.asked_us) = (true, step.now().mono_us);
         self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
         for node in self.holders.asked() {
             self.ask(step, *node);
@@ -111,20 +162,9 @@ impl GetOp {
         self.judge(step)
     }
 
-    fn read_own(&mut self, step: &mut CoordinatorStep<'_>) {
+    fn read_own_copy(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
-        if self.tally.get(me).is_none() {
-            if step.hints().index().are_of(self.place.partition) {
-                self.read_own_hint(step);
-            }
-            return;
-        }
-        if self.skips_own
-            || step
-                .disk()
-                .refuse_if_abstaining(self.place.partition, self.place.bucket)
-                .is_err()
-        {
+        if self.abstains(step) {
             return self.tally.set(me, Vote::Down);
         }
         let read = step.rows().read_copy_and_digest(&self.place).and_then(|own| match own {
@@ -137,7 +177,8 @@ impl GetOp {
         let own = read.map(|own| {
             own.map(|(record, digest, bodies)| {
                 self.own_digest = Some(digest);
-                self.bodies = bodies;
+                self.bodies.retain(|(dot, _)| bodies.iter().all(|(own, _)| own != dot));
+                self.bodies.extend(bodies);
                 self.own = Some(record.clone());
                 record
             })
@@ -217,7 +258,7 @@ impl GetOp {
         stand_ins.dedup();
         for node in stand_ins {
             if node == me {
-                self.read_own_hint(step);
+                self.load_own(step, OwnRead::Hint);
             } else {
                 self.ask(step, node);
             }
@@ -246,7 +287,8 @@ impl GetOp {
         // One copy of a body is enough, so only the first node is asked for it. A home that knows
         // this node's digest sends bodies only if its copy differs. A node with a hint probably has
         // a sibling that nobody else has.
-        let first = self.copies.is_empty() && self.tally.count(Vote::Asked) <= 1;
+        let first =
+            self.copies.is_empty() && self.tally.with(Vote::Asked).filter(|node| *node != step.me()).count() <= 1;
         let holds_hints = self.tally.get(home).is_none();
         let bodies = if self.asked_for_all {
             WantedBodies::All
@@ -271,6 +313,9 @@ impl GetOp {
     }
 
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if !self.asks_others {
+            return self.next_wake(step);
+        }
         self.ask_needed(step, 0);
         self.ask_stand_ins(step);
         match self.tally.verdict_homes_first() {
@@ -297,9 +342,10 @@ impl GetOp {
     }
 
     /// Whether a node that may hold a hint has not answered yet, and is no later than a slow home
-    /// may be.
+    /// may be. This node may be one of them.
     fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
-        !self.holders.asked().is_empty() && step.now().mono_us < self.asked_us + hedge_us(step)
+        let is_awaited = !self.holders.asked().is_empty() || self.loading == Some(OwnRead::Hint);
+        is_awaited && step.now().mono_us < self.asked_us + hedge_us(step)
     }
 
     /// Merges the records and answers. Asks again if the merged record needs a body that nobody
@@ -331,6 +377,8 @@ impl GetOp {
                     .map_or_else(Context::new, |record| record.context().clone()),
             )
         });
+        let mut holders_unheard = self.holders.unheard();
+        holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
         let got = GetOutcome {
             clocks: clocks.collect(),
             record: merged,
@@ -339,7 +387,7 @@ impl GetOp {
             preference_list: self.tally.homes().collect(),
             down: self.tally.with(Vote::Down).collect(),
             stand_ins: self.tally.stand_ins(Vote::Yes).map(|(_, node)| node).collect(),
-            holders_unheard: self.holders.unheard(),
+            holders_unheard,
         };
         self.origin.answer(step, Answer::Got(got));
         Progress::Done
@@ -431,7 +479,7 @@ impl GetOp {
         self.add_copy(from, held);
         self.holders.note_reply(from, true);
         self.tally.set(from, Vote::Yes);
-        let took_us = step.now().mono_us.saturating_sub(self.asked_us);
+        let took_us = step.now().mono_us.saturating_sub(self.begun_us);
         step.coordinators.read_latency_us = (step.coordinators.read_latency_us * 15 + took_us) / 16;
     }
 }
@@ -452,12 +500,32 @@ impl Operation<CoordinatorLayer> for GetOp {
         self.judge(step)
     }
 
+    fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        match (self.loading.take(), result) {
+            (_, Err(error)) => self.note_own(step.me(), Err(error)),
+            (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
+            (Some(OwnRead::Hint), Ok(())) => self.read_own_hint(step),
+            (None, Ok(())) => {}
+        }
+        if self.asks_others {
+            self.judge(step)
+        } else {
+            self.ask_others(step)
+        }
+    }
+
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.deadline_us {
             let (needed, answered) = (self.tally.needed() as u8, self.tally.count(Vote::Yes) as u8);
             self.origin
                 .answer(step, Answer::ReadFailed(ReadFault::TimedOut { needed, answered }));
             return Progress::Done;
+        }
+        if !self.asks_others {
+            // This node's disk is slow, so one more home is asked in its place.
+            self.hedges += 1;
+            self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy)));
+            return self.ask_others(step);
         }
         if self.tally.verdict_homes_first() == QuorumState::Met {
             step.note_unanswered(self.holders.asked(), self.asked_us);
@@ -467,9 +535,10 @@ impl Operation<CoordinatorLayer> for GetOp {
         // A home may be slow, or a message lost. So another home is asked, and the same ones once
         // more.
         self.hedges += 1;
-        let asked = self.tally.asked();
-        step.note_unanswered(&asked, self.asked_us);
+        let mut asked = self.tally.asked();
         let beyond = asked.len();
+        asked.retain(|node| *node != step.me());
+        step.note_unanswered(&asked, self.asked_us);
         for home in asked {
             self.ask(step, home);
         }

@@ -15,12 +15,13 @@ use crate::coordinators::page::{CopyWalk, PageMaker, ShardFeed, first_key, merge
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
-use crate::replica::rows::shard_walk::rows_digest;
+use crate::replica::rows::shard_walk::{Walked, rows_digest};
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{Place, partition_of, shard_position};
 use crate::types::quorum::{QuorumState, Vote};
+use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
@@ -117,27 +118,16 @@ impl ListOp {
     /// Fills the page from the rows that are known, and begins a fetch for shards that have run out
     /// of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        let mut has_walked = false;
-        loop {
-            if let Some(page) = self.page.fill(&mut self.feeds) {
-                self.origin.answer(step, Answer::Page(page));
-                return Progress::Done;
-            }
-            if has_walked {
-                // There may be millions of deletions to walk, so other work gets its turn.
-                return Progress::Until(step.now().after_us(1));
-            }
-            let dry: Vec<usize> = (0..self.feeds.len()).filter(|at| self.feeds[*at].is_dry()).collect();
-            if let Some(progress) = self.begin_fetch(step, dry) {
-                return progress;
-            }
-            has_walked = true;
+        if let Some(page) = self.page.fill(&mut self.feeds) {
+            self.origin.answer(step, Answer::Page(page));
+            return Progress::Done;
         }
+        let dry: Vec<usize> = (0..self.feeds.len()).filter(|at| self.feeds[*at].is_dry()).collect();
+        self.begin_fetch(step, dry)
     }
 
-    /// First stage: walks the first copy of each of these shards. `None`: the whole fetch was
-    /// local, and the page can be continued.
-    fn begin_fetch(&mut self, step: &mut CoordinatorStep<'_>, shards: Vec<usize>) -> Option<Progress> {
+    /// First stage: the first copy of each of these shards is walked.
+    fn begin_fetch(&mut self, step: &mut CoordinatorStep<'_>, shards: Vec<usize>) -> Progress {
         self.id = step.new_op();
         self.asked.clear();
         self.fetch.clear();
@@ -155,65 +145,52 @@ impl ListOp {
                         known: None,
                     });
                 }
-                Err(fault) => return Some(self.fail(step, fault)),
+                Err(fault) => return self.fail(step, fault),
             }
         }
-        let (me, walk) = (step.me(), self.walk());
-        for at in 0..self.fetch.len() {
-            let first = self.fetch[at].copies[0];
-            if first != me {
-                self.asked.entry(first).or_default().push(at);
-                continue;
-            }
-            match step.rows().walk_rows(&walk, &self.cursor(at), None) {
-                Ok(walked) => {
-                    self.fetch[at].known = Some((walked.end.clone(), walked.digest));
-                    let by_home = self.is_home(step, at, me);
-                    let fetch = &mut self.fetch[at];
-                    fetch.walks.push(CopyWalk {
-                        rows: walked.rows,
-                        end: walked.end,
-                        by_home,
-                    });
-                    fetch.answer_count += 1;
-                }
-                Err(refusal) => return Some(self.refused(step, me, &[at], refusal)),
-            }
+        for (at, fetch) in self.fetch.iter().enumerate() {
+            self.asked.entry(fetch.copies[0]).or_default().push(at);
         }
         self.send_questions(step);
-        if self.asked.is_empty() {
-            self.ask_others(step)
-        } else {
-            Some(self.next_wake(step))
-        }
+        self.next_wake(step)
     }
 
-    /// Second stage: the other copies compare themselves with the first. `None`: all of them were
-    /// local, and the fetch is over.
-    fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    /// Second stage: the other copies compare themselves with the first.
+    fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.id = step.new_op();
-        self.asked.clear();
-        for at in 0..self.fetch.len() {
-            for copy in self.fetch[at].copies[1..].iter().copied() {
-                self.asked.entry(copy).or_default().push(at);
-            }
-        }
-        let me = step.me();
-        if let Some(own) = self.asked.remove(&me) {
-            let walk = self.walk();
-            for at in own {
-                match step.rows().serve_walk(&walk, &self.cursor(at)) {
-                    Ok(rows) => self.add(step, at, me, rows),
-                    Err(refusal) => return Some(self.refused(step, me, &[at], refusal)),
-                }
+        for (at, fetch) in self.fetch.iter().enumerate() {
+            for copy in &fetch.copies[1..] {
+                self.asked.entry(*copy).or_default().push(at);
             }
         }
         self.send_questions(step);
+        self.next_wake(step)
+    }
+
+    /// Goes on to the next stage once all nodes have answered.
+    fn after_answer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if !self.asked.is_empty() {
-            return Some(self.next_wake(step));
+            return self.next_wake(step);
+        }
+        if self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len()) {
+            return self.ask_others(step);
         }
         self.end_fetch(step);
-        None
+        self.advance(step)
+    }
+
+    /// Walks this node's copy of a shard of the fetch.
+    fn walk_own(&mut self, step: &CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
+        let cursor = self.cursor(at);
+        let rows = if cursor.known.is_some() {
+            step.rows().serve_walk(walk, &cursor)?
+        } else {
+            let Walked { rows, end, digest } = step.rows().walk_rows(walk, &cursor, None)?;
+            self.fetch[at].known = Some((end.clone(), digest));
+            ShardRows::Rows { rows, end }
+        };
+        self.add(step, at, step.me(), rows);
+        Ok(())
     }
 
     /// All copies have answered: gives each shard its merged rows, and repairs keys that differ.
@@ -346,7 +323,11 @@ impl ListOp {
     fn send_questions(&mut self, step: &mut CoordinatorStep<'_>) {
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
-            let shards = fetches.iter().map(|at| self.cursor(*at)).collect();
+            let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
+            if *node == step.me() {
+                step.load_for(self.id, step.rows().load_for_walks(&self.walk(), &shards));
+                continue;
+            }
             let message = Message::List {
                 op: self.id,
                 walk: self.walk(),
@@ -465,15 +446,23 @@ impl Operation<CoordinatorLayer> for ListOp {
                 return self.avoid_and_retry(step, from, &fetches);
             }
         }
-        if !self.asked.is_empty() {
-            return self.next_wake(step);
+        self.after_answer(step)
+    }
+
+    fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        let (me, walk) = (step.me(), self.walk());
+        let fetches = self.asked.remove(&me).unwrap_or_default();
+        match result {
+            Err(_) if self.avoid.contains(&me) => return self.fail(step, ReadFault::Overloaded),
+            Err(_) => return self.avoid_and_retry(step, me, &fetches),
+            Ok(()) => {}
         }
-        let first_stage = self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len());
-        if first_stage {
-            return self.ask_others(step).unwrap_or_else(|| self.advance(step));
+        for at in fetches {
+            if let Err(refusal) = self.walk_own(step, &walk, at) {
+                return self.refused(step, me, &[at], refusal);
+            }
         }
-        self.end_fetch(step);
-        self.advance(step)
+        self.after_answer(step)
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
@@ -482,7 +471,9 @@ impl Operation<CoordinatorLayer> for ListOp {
         }
         match self.asked.pop_first() {
             Some((slow, fetches)) => {
-                step.note_unanswered(&[slow], self.asked_us);
+                if slow != step.me() {
+                    step.note_unanswered(&[slow], self.asked_us);
+                }
                 self.slow += 1;
                 self.avoid.retain(|node| *node != slow);
                 self.avoid_and_retry(step, slow, &fetches)

@@ -12,6 +12,7 @@ use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::list::ListOp;
+use crate::coordinators::put::load::Resume;
 use crate::coordinators::put::{IncomingPut, NotBegun, PutOp};
 use crate::coordinators::round::Intent;
 use crate::coordinators::upload::UploadOp;
@@ -134,9 +135,20 @@ impl CoordinatorStep<'_> {
             return self.forward_to_homes(origin, request, homes);
         }
         let (settings, key) = (put.settings, put.key.clone());
-        if let Some(request) = self.forward_if_needed(origin, request, &settings, &key) {
-            self.coordinate(origin, request, self.io().content_ms, false, origin.granted_up_to());
+        let incoming = self
+            .forward_if_needed(origin, request, &settings, &key)
+            .and_then(|request| IncomingPut::of(origin, request, self.io().content_ms))
+            .and_then(|incoming| self.loaded_put(incoming, Resume::Route));
+        if let Some(incoming) = incoming {
+            self.begin_loaded_put(incoming);
         }
+    }
+
+    /// Routes a write anew whose rows are in memory.
+    pub(crate) fn route_again(&mut self, incoming: IncomingPut) {
+        let content_ms = core::mem::replace(&mut self.io_mut().content_ms, incoming.content_ms);
+        self.route_put(incoming.origin, incoming.into_request());
+        self.io_mut().content_ms = content_ms;
     }
 
     /// Coordinates a write here, as a home or as a stand-in. `may_have_begun` says whether another
@@ -149,18 +161,13 @@ impl CoordinatorStep<'_> {
         may_have_begun: bool,
         granted_up_to: Tick,
     ) {
-        let Request::Put(put) = request.what else { return };
-        let (deadline_ms, request) = (request.deadline_ms, request.request);
-        self.begin_put(IncomingPut {
-            origin,
-            request,
-            deadline_ms,
-            content_ms,
-            put,
-            multipart: Vec::new(),
-            may_have_begun,
-            granted_up_to,
-        });
+        if let Some(incoming) = IncomingPut::of(origin, request, content_ms) {
+            self.begin_put(IncomingPut {
+                may_have_begun,
+                granted_up_to,
+                ..incoming
+            });
+        }
     }
 
     /// Forwards a request to a home of its key, or refuses it. Returns the request if this node
@@ -243,9 +250,18 @@ impl CoordinatorStep<'_> {
         self.layout().homes(place.partition, place.copies(n)).any(can)
     }
 
-    /// Begins to coordinate a write. If that is not possible yet, the write waits for its tick
-    /// bound or for a lease, or another home gets it.
+    /// Begins to coordinate a write. If that is not possible yet, the write waits for its rows, its tick
+    /// bound or a lease, or another home gets it.
     pub(crate) fn begin_put(&mut self, incoming: IncomingPut) {
+        if incoming.put.needs_round() {
+            // Each step of a round loads its own rows.
+            self.begin_loaded_put(incoming);
+        } else if let Some(incoming) = self.loaded_put(incoming, Resume::Begin) {
+            self.begin_loaded_put(incoming);
+        }
+    }
+
+    fn begin_loaded_put(&mut self, incoming: IncomingPut) {
         let Put { settings, value, .. } = &incoming.put;
         if matches!(value, PutValue::Object { .. })
             && let Err(refusal) = self.buckets().refuse_if_bucket_closed(settings.id, settings.version)

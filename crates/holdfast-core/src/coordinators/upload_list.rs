@@ -80,8 +80,6 @@ impl UploadListOp {
     }
 
     fn ask_all(&mut self, step: &mut CoordinatorStep<'_>) {
-        let me = step.me();
-        let rows_max = self.rows_max;
         let mut nodes: Vec<NodeId> = self.shards.iter().flat_map(|shard| shard.tally.homes()).collect();
         nodes.sort_unstable();
         nodes.dedup();
@@ -91,19 +89,17 @@ impl UploadListOp {
             if vote == Vote::Down {
                 continue;
             }
-            let ranges = self.ranges_of(node);
-            if node != me {
-                let message = Message::ReadMultipart {
-                    op: self.id,
-                    ranges,
-                    count_max: rows_max,
-                };
-                step.send(node, message, About::default());
-            } else {
-                let read = step.rows().read_multipart_as_home(&ranges, rows_max).ok();
-                self.add(node, read);
-            }
+            self.ask(step, node);
         }
+    }
+
+    fn ask(&self, step: &mut CoordinatorStep<'_>, node: NodeId) {
+        let message = Message::ReadMultipart {
+            op: self.id,
+            ranges: self.ranges_of(node),
+            count_max: self.rows_max,
+        };
+        step.send(node, message, About::default());
     }
 
     fn ranges_of(&self, node: NodeId) -> Vec<MultipartRange> {
@@ -261,16 +257,7 @@ impl Operation<CoordinatorLayer> for UploadListOp {
         nodes.sort_unstable();
         nodes.dedup();
         for node in nodes {
-            let (ranges, count_max) = (self.ranges_of(node), self.rows_max);
-            step.send(
-                node,
-                Message::ReadMultipart {
-                    op: self.id,
-                    ranges,
-                    count_max,
-                },
-                About::default(),
-            );
+            self.ask(step, node);
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us))
     }

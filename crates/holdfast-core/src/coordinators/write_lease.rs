@@ -105,11 +105,7 @@ impl WriteLeaseOp {
         };
         let up_to = lease_tick_max(step).max(with_room(tick));
         let work = if incoming.multipart.is_empty() {
-            LeasedWork::Request(ClientRequest {
-                request: incoming.request,
-                deadline_ms: incoming.deadline_ms,
-                what: Request::Put(incoming.put),
-            })
+            LeasedWork::Request(incoming.into_request())
         } else {
             LeasedWork::Completion(Box::new(incoming))
         };

@@ -6,11 +6,9 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use crate::bodies::remove::serve_removal;
 use crate::gc::GcStep;
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
-use crate::replica::serve::garbage::serve_gc_request;
 use crate::replica::step::{About, Step};
 use crate::types::garbage::{GcBlocker, GcRequest};
 use crate::types::ids::NodeId;
@@ -131,16 +129,11 @@ impl GcRequests {
         self.awaited.remove(&from)
     }
 
-    /// Serves this node's own request, or sends the unanswered ones again. The own answer comes as a
-    /// reply like any other, once it is on disk.
+    /// Sends this node its own request, or sends the unanswered ones again.
     pub(super) fn timer(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let me = step.me();
         if core::mem::take(&mut self.is_own_due) {
-            match self.awaited.get(&me) {
-                Some(GcRequest::Remove(ranges)) => serve_removal(step.replica_mut(), me, self.id, ranges),
-                Some(ask) => serve_gc_request(step.replica_mut(), me, self.id, ask),
-                None => {}
-            }
+            self.send_to(step, me);
         } else if self.resend_us <= step.now().mono_us {
             self.resends += 1;
             if self.resends > self.resends_max {
@@ -148,6 +141,7 @@ impl GcRequests {
                 return Err(silent.map_or((me, GcBlocker::Failed), |node| (*node, GcBlocker::Away)));
             }
             self.send(step)?;
+            self.send_to(step, me);
         }
         Ok(Progress::Until(self.resend_us))
     }
@@ -157,13 +151,19 @@ impl GcRequests {
         *self = Self::new(step, self.resends_max);
     }
 
+    fn send_to(&self, step: &mut GcStep<'_>, node: NodeId) {
+        if let Some(ask) = self.awaited.get(&node).cloned() {
+            step.send(node, Message::GcRequest { op: self.id, ask }, About::default());
+        }
+    }
+
     fn send(&mut self, step: &mut GcStep<'_>) -> Result<(), Blocked> {
         if let Some(down) = self.awaited.keys().find(|node| !step.is_up(**node)) {
             return Err((*down, GcBlocker::Away));
         }
-        let (me, op) = (step.me(), self.id);
-        for (node, ask) in self.awaited.iter().filter(|(node, _)| **node != me) {
-            step.send(*node, Message::GcRequest { op, ask: ask.clone() }, About::default());
+        let me = step.me();
+        for node in self.awaited.keys().filter(|node| **node != me) {
+            self.send_to(step, *node);
         }
         self.resend_us = step.now().after_ms(RESEND_MS);
         Ok(())

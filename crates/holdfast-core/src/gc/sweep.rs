@@ -14,14 +14,17 @@ use alloc::vec::Vec;
 
 use crate::gc::requests::{GcRequests, homes_to_ask};
 use crate::gc::{GcLayer, GcStep};
-use crate::replica::garbage::PartSeen;
+use crate::replica::garbage::{PartSeen, abandoned_key};
 use crate::replica::parts::Parts;
+use crate::replica::scan_skipping_corruption::END;
 use crate::replica::step::Step;
 use crate::types::bucket::{Bucket, BucketSettings};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
+use crate::types::storage::Space;
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
@@ -97,6 +100,10 @@ impl SweepOp {
             return self.begin_asking(step);
         }
         if is_over && let Some(from) = self.uploads_from.take() {
+            if let Some(suspended) = step.await_rows(Load::range(Space::Uploads, &from, &END, UPLOADS_AT_ONCE)) {
+                self.uploads_from = Some(from);
+                return suspended;
+            }
             self.uploads_from = abort_expired(step, &from);
             return Progress::Until(step.now().after_ms(STEP_MS));
         }
@@ -105,8 +112,22 @@ impl SweepOp {
             step.gc.next_sweep_us = Some(next_us);
             return Progress::Done;
         }
+        if let Some(suspended) = step.await_rows(self.load_for_headers(step)) {
+            return suspended;
+        }
         self.read_headers(step);
         Progress::Until(step.now().after_ms(STEP_MS))
+    }
+
+    /// What [`Self::read_headers`] reads.
+    fn load_for_headers(&self, step: &GcStep<'_>) -> Load {
+        let (partitions, after) = (usize::from(self.partition)..step.layout().partition_count(), self.after);
+        Load::scan(move |loader| {
+            let (mut left, mut after) = (HEADERS_AT_ONCE, after);
+            for partition in partitions.clone().take(HEADERS_AT_ONCE) {
+                left -= loader.chunks(Partition(partition as u16), after.take(), left).len();
+            }
+        })
     }
 
     /// Reads some headers. Empty partitions cost next to nothing, so one step covers several.
@@ -188,6 +209,14 @@ impl SweepOp {
     /// Notes the parts that no home names as garbage. A collection asks once more before it deletes
     /// them.
     fn note_unreferenced(&mut self, step: &mut GcStep<'_>) -> Progress {
+        let notes = self
+            .parts
+            .keys()
+            .map(|(place, part)| Load::row(Space::Dead, &abandoned_key(place, *part)));
+        if let Some(suspended) = step.await_rows(notes.collect()) {
+            return suspended;
+        }
+        self.are_parts_unreferenced = false;
         let parts = core::mem::take(&mut self.parts);
         if !step.is_planted(Planted::AbandonedKept) {
             step.garbage_mut().note_abandoned(parts);
@@ -238,7 +267,7 @@ impl Operation<GcLayer> for SweepOp {
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
         let progress = if self.requests.is_waiting() {
             self.requests.timer(step).unwrap_or_else(|_| self.skip_batch(step))
-        } else if core::mem::take(&mut self.are_parts_unreferenced) {
+        } else if self.are_parts_unreferenced {
             self.note_unreferenced(step)
         } else {
             self.walk(step)

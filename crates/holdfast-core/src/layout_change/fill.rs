@@ -18,8 +18,9 @@ use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, RangeRows, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::round_message::{AcceptorCursor, AcceptorPage, RoundReply, RoundRequest};
 
 /// Questions without a useful answer after which the next source is tried.
@@ -138,7 +139,7 @@ impl FillOp {
     fn take_acceptor_page(&self, step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Option<FillStage> {
         page.states.retain(|(place, _)| {
             is_filled_by(
-                step.replica(),
+                step.layout(),
                 step.me(),
                 self.source,
                 place.partition,
@@ -203,6 +204,44 @@ impl Operation<LayoutLayer> for FillOp {
 
     fn is_background(&self) -> bool {
         true
+    }
+
+    fn load(&self, _: &LayoutStep<'_>, event: &OperationEvent) -> Load {
+        let of_stage = match &self.stage {
+            FillStage::Commits(page) => page.load(),
+            _ => Load::NONE,
+        };
+        let OperationEvent::Reply(_, message) = event else {
+            return of_stage;
+        };
+        of_stage.and(match (message, &self.stage) {
+            (
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Digests(page)),
+                    ..
+                },
+                FillStage::Digests(at, _),
+            ) => page
+                .rows
+                .iter()
+                .map(|(key, _)| Load::row(COMPARED_SPACES[*at], key))
+                .collect(),
+            (
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Rows(moved)),
+                    ..
+                },
+                _,
+            ) => moved.load(),
+            (
+                Message::RoundReply {
+                    result: Ok(RoundReply::Page(page)),
+                    ..
+                },
+                _,
+            ) => page.load(),
+            _ => Load::NONE,
+        })
     }
 
     fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {

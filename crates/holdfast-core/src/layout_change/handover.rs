@@ -16,22 +16,25 @@ use crate::bodies::handover::{ChunkPage, has_other_sender};
 use crate::bodies::hints::redirect_chunk_hint;
 use crate::bodies::push::PushChunk;
 use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::replica::buckets::BucketHomes;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
-use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE};
+use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row, load_page};
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
-use crate::types::ids::NodeId;
+use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
+use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
+use crate::wire::request::WantedBodies;
 
 /// What a walk looks through, in this order. Acceptor states go before their rows, because an acceptor state
 /// without its row looks damaged.
@@ -74,6 +77,14 @@ impl Offer {
             .iter_mut()
             .filter(|(home, _)| *home == node)
             .for_each(|(_, known)| *known = Some(holds));
+    }
+}
+
+/// Which buckets a walk looks at in which partitions. A joint layout drops no rows, because it may be cancelled.
+fn wanted_rows(homes: BucketHomes, me: NodeId, is_hint: bool) -> impl Fn(Partition, BucketId) -> bool {
+    move |partition, id| {
+        let layout = &homes.layout;
+        is_hint || !layout.is_joint() && homes.known_n(id).is_none_or(|n| !layout.is_home(me, partition, n))
     }
 }
 
@@ -223,17 +234,27 @@ impl HandoverOp {
         self.wait_until(step.now().after_ms(1))
     }
 
+    /// What [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
+    fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
+        let ComparisonSubject::Rows(space) = self.what() else {
+            return ChunkPage::load(step.replica(), from, PAGE_ROWS_MAX);
+        };
+        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
+        let (is_wanted, from) = (wanted_rows(step.buckets().homes(), step.me(), is_hint), from.to_vec());
+        Load::scan(move |loader| {
+            for key in load_page(loader, space, &from, &is_wanted) {
+                match (space, parse_chunk_key(&key)) {
+                    (Space::Hints, _) => load_for_moved_row(space, &key, KeyRows::ALL).run(loader),
+                    (Space::ChunkHints, Some((partition, id))) => Load::chunk(partition, id).run(loader),
+                    _ => {}
+                }
+            }
+        })
+    }
+
     fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
-        // A joint layout drops no rows, because it may be cancelled.
-        let is_wanted = |partition, id| {
-            is_hint
-                || !step.layout().is_joint()
-                    && step
-                        .buckets()
-                        .known_n(id)
-                        .is_none_or(|n| !step.layout().is_home(step.me(), partition, n))
-        };
+        let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
         // Rows that damage hides can neither be handed over nor bring anything back.
         let Ok((page, _)) = step.rows().page_of_rows(space, from, is_wanted) else {
             self.walk.left += 1;
@@ -398,6 +419,28 @@ impl Operation<LayoutLayer> for HandoverOp {
 
     fn is_background(&self) -> bool {
         true
+    }
+
+    fn load(&self, step: &LayoutStep<'_>, event: &OperationEvent) -> Load {
+        match (self.tasks.front(), self.what()) {
+            _ if !matches!(event, OperationEvent::Timer) => Load::NONE,
+            (None, _) => self
+                .walk
+                .from
+                .as_ref()
+                .map_or(Load::NONE, |from| self.load_for_page(step, from)),
+            (Some(PageTask::Send(_, at)), ComparisonSubject::Rows(space)) => {
+                load_for_moved_row(space, &self.offers[*at].key, KeyRows::read(WantedBodies::All))
+            }
+            (Some(PageTask::Send(_, at)), ComparisonSubject::Chunks) => {
+                parse_chunk_key(&self.offers[*at].key).map_or(Load::NONE, |(partition, id)| Load::chunk(partition, id))
+            }
+            (Some(PageTask::Drop), ComparisonSubject::Rows(space)) => {
+                let of_offer = |offer: &Offer| load_for_moved_row(space, &offer.key, KeyRows::change(KeyChange::Drop));
+                self.offers.iter().map(of_offer).collect()
+            }
+            _ => Load::NONE,
+        }
     }
 
     fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {

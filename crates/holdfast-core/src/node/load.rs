@@ -31,7 +31,7 @@ const PAUSE_US_MAX: u64 = 1_000_000;
 
 /// How much work a node has accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Load {
+pub struct NodeLoad {
     /// Operations that a client or the node itself waits for.
     pub in_flight: usize,
     /// Operations that have answered their client and still send to slow members.
@@ -43,18 +43,24 @@ pub struct Load {
     /// Requests of clients and members that were refused since the start, because too many were in
     /// flight.
     pub refused: u64,
+    /// Steps that wait for the disk to read their rows.
+    pub waiting_for_rows: usize,
+    /// When the oldest of them began to wait, in monotonic microseconds.
+    pub waiting_for_rows_since_us: Option<u64>,
 }
 
 impl Node {
     /// How much work this node has accepted.
     #[must_use]
-    pub fn load(&self) -> Load {
+    pub fn load(&self) -> NodeLoad {
         let stragglers = &self.operations.stragglers;
-        Load {
+        NodeLoad {
             in_flight: self.operations.in_flight(),
             stragglers: stragglers.count(),
             straggling_bytes: stragglers.bytes(),
             stragglers_given_up: stragglers.given_up,
+            waiting_for_rows_since_us: self.replica.loads().oldest_us(),
+            waiting_for_rows: self.replica.loads().count(),
             refused: self.replica.disk().refused(),
         }
     }

@@ -5,21 +5,23 @@ use bytes::Bytes;
 
 use super::Turn;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::compare::answer::serve_compare;
+use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
 use crate::bodies::handover::hand_over_if_stray;
-use crate::bodies::remove::serve_removal;
+use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::write::serve_chunk_write;
 use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::Parts;
-use crate::replica::step::Step;
+use crate::replica::serve::loads::load_for_request;
+use crate::replica::step::{LoadWaiter, Step};
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, ReadError, WriteSeq};
+use crate::wire::load::LoadToken;
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::request::ClientRequest;
@@ -31,12 +33,40 @@ impl Turn<'_> {
         }
         let now = self.step.now();
         self.step.io_mut().membership.received_from(now, from);
+        self.take_message(from, envelope);
+    }
+
+    /// Handles a message when it arrives, and once more when its rows are in memory: it may have expired
+    /// by then, and the layout may have changed.
+    pub(super) fn take_message(&mut self, from: NodeId, envelope: Envelope) {
         if self.is_expired(&envelope) {
             return;
         }
         let Some(envelope) = self.check_stamp(from, envelope) else {
             return;
         };
+        let load = match &envelope.message {
+            Message::Compare {
+                what,
+                from: first,
+                to,
+                fingerprint,
+                ..
+            } => {
+                let range = KeyRange::new(first.clone(), to.clone());
+                load_for_answer(self.step.replica(), from, *what, &range, *fingerprint)
+            }
+            Message::GcRequest {
+                ask: GcRequest::Remove(ranges),
+                ..
+            } => load_for_removal(self.step.replica(), ranges),
+            message => load_for_request(self.step.replica(), from, message),
+        };
+        if !self.step.take_loaded(&load) {
+            return self.step.io_mut().load_for_request(from, envelope, load);
+        }
+        let io = self.step.io_mut();
+        io.content_ms = envelope.header.content_ms.min(io.now.wall_ms);
         match envelope.message {
             Message::Forward {
                 op,
@@ -147,6 +177,17 @@ impl Turn<'_> {
         envelope.message.carries_records()
             && self.step.is_outlived(envelope.header.content_ms)
             && !self.step.is_planted(Planted::MessagesNeverDie)
+    }
+
+    pub(super) fn loaded(&mut self, token: LoadToken, result: Result<(), ReadError>) {
+        match self.step.io_mut().end_load(token, result.is_ok()) {
+            Some(LoadWaiter::Operation(op)) => self.wake(op, OperationEvent::OwnLoaded(result)),
+            Some(LoadWaiter::Suspended(op)) => self.resume(op, result.is_err()),
+            Some(LoadWaiter::Request(from, envelope)) if result.is_ok() => self.take_message(from, *envelope),
+            // The member asks again, as after the loss of its message.
+            Some(LoadWaiter::Request(..)) => self.step.disk_mut().note_refused(),
+            Some(LoadWaiter::DueWork) | None => {}
+        }
     }
 
     pub(super) fn synced(&mut self, seq: WriteSeq) {

@@ -36,6 +36,7 @@ use crate::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, Wri
 use crate::types::time::Now;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord::CHORD_DATAGRAM;
+use crate::wire::load::LoadToken;
 use crate::wire::message::Envelope;
 use crate::wire::request::ClientRequest;
 use operations::Operations;
@@ -44,7 +45,8 @@ pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
-pub use load::Load;
+pub use crate::replica::rows::counts::count_orphans;
+pub use load::NodeLoad;
 pub use status::EndCause;
 
 /// What can happen to a node.
@@ -71,6 +73,9 @@ pub enum Input {
     PeerDown(NodeId),
     /// Every batch up to this one is durable.
     Synced(WriteSeq),
+    /// The rows of an [`Effect::Load`] are in memory while this input is handled. `Err`: too many reads
+    /// wait for the disk already.
+    Loaded(LoadToken, Result<(), ReadError>),
     /// A chunk is durable, or could not be written.
     ChunkWritten(ChunkToken, Result<(), ChunkWriteError>),
     /// A range of a chunk was read. `Ok(None)`: there is no such chunk.
@@ -154,11 +159,7 @@ impl Turn<'_> {
     fn handle(&mut self, input: Input) {
         match input {
             Input::Client(token, request) => self.begin_unless_overloaded(Origin::Client(token), request),
-            Input::Peer(from, envelope) => {
-                let io = self.step.io_mut();
-                io.content_ms = envelope.header.content_ms.min(io.now.wall_ms);
-                self.peer_message(from, envelope);
-            }
+            Input::Peer(from, envelope) => self.peer_message(from, envelope),
             Input::Datagram(from, bytes) if bytes.first() == Some(&CHORD_DATAGRAM) => self.chord_datagram(from, &bytes),
             Input::Datagram(from, bytes) => self.gossip_datagram(from, &bytes),
             Input::Find(token, to) => {
@@ -171,6 +172,7 @@ impl Turn<'_> {
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),
             Input::Synced(seq) => self.synced(seq),
+            Input::Loaded(token, result) => self.loaded(token, result),
             Input::ChunkWritten(token, result) => self.chunk_written(token, result),
             Input::ChunkRead(token, result) => self.chunk_read(token, result),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),

@@ -1,7 +1,10 @@
 //! The table of operations in flight, with a timer for each.
+//!
+//! An operation whose next event reads rows is suspended until they are in memory (rule Q5). Its events
+//! wait in order, so to the operation that is a pause of the process.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Turn;
 use super::stragglers::Stragglers;
@@ -16,10 +19,14 @@ use crate::gc::sweep::SweepOp;
 use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::replica::ReplicaLayer;
 use crate::replica::parts::Parts;
-use crate::replica::step::Step;
+use crate::replica::step::{LOAD_AGAIN_MS, LoadWaiter, Step};
 use crate::types::planted::Planted;
-use crate::wire::message::{Message, OpId};
+use crate::wire::load::Load;
+use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, OperationEvent, Progress};
+
+/// Events that may wait for one suspended operation. Further replies are dropped, as the network may do.
+const REPLIES_WAITING_MAX: usize = 1_024;
 
 /// An operation of any part of the core.
 pub(super) enum AnyOperation {
@@ -85,7 +92,11 @@ impl AnyOperation {
         dispatch!(self, op => op.is_background())
     }
 
-    fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
+    fn load(&self, step: &mut LayoutStep<'_>, event: &OperationEvent) -> Load {
+        dispatch!(self, step, (op, step) => op.load(step, event))
+    }
+
+    fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Option<Progress> {
         dispatch!(self, step, (op, step) => op.handle(step, event))
     }
 }
@@ -94,6 +105,33 @@ impl AnyOperation {
 struct Running {
     op: AnyOperation,
     wake_us: u64,
+    /// The events that it has not handled yet, because it is suspended.
+    waiting: VecDeque<OperationEvent>,
+    /// When the records in the waiting replies were read at the earliest, in Unix milliseconds (rule G2).
+    content_ms: u64,
+    /// When it asks again for a load that was refused.
+    load_again_us: Option<u64>,
+}
+
+impl Running {
+    fn push(&mut self, event: OperationEvent, content_ms: u64) {
+        if carries_records(&event) {
+            self.content_ms = self.content_ms.min(content_ms);
+        }
+        self.waiting.push_back(event);
+    }
+
+    fn timer_us(&self) -> Option<u64> {
+        if self.waiting.is_empty() {
+            Some(self.wake_us)
+        } else {
+            self.load_again_us
+        }
+    }
+}
+
+fn carries_records(event: &OperationEvent) -> bool {
+    matches!(event, OperationEvent::Reply(_, message) if message.carries_records())
 }
 
 #[derive(Default)]
@@ -129,17 +167,19 @@ impl Operations {
         self.running.keys().copied().collect()
     }
 
-    fn take(&mut self, id: OpId) -> Option<AnyOperation> {
+    fn take(&mut self, id: OpId) -> Option<Running> {
         let running = self.running.remove(&id)?;
-        self.timers.remove(&(running.wake_us, id));
+        if let Some(timer_us) = running.timer_us() {
+            self.timers.remove(&(timer_us, id));
+        }
         self.stragglers.remove(id);
-        Some(running.op)
+        Some(running)
     }
 
-    fn insert(&mut self, op: AnyOperation, wake_us: u64) {
-        let (id, straggling_bytes) = (op.id(), op.straggling_bytes());
-        self.timers.insert((wake_us, id));
-        self.running.insert(id, Running { op, wake_us });
+    fn insert(&mut self, running: Running) {
+        let (id, straggling_bytes) = (running.op.id(), running.op.straggling_bytes());
+        self.timers.extend(running.timer_us().map(|timer_us| (timer_us, id)));
+        self.running.insert(id, running);
         if let Some(bytes) = straggling_bytes {
             self.stragglers.insert(id, bytes);
             while let Some(oldest) = self.stragglers.pop_excess() {
@@ -152,31 +192,87 @@ impl Operations {
 impl Turn<'_> {
     /// Gives an event to an operation, which then continues, perhaps under a new id, or ends.
     pub(super) fn wake(&mut self, id: OpId, event: OperationEvent) {
-        if let Some(op) = self.operations.take(id) {
-            self.run(op, event);
+        let Some(running) = self.operations.running.get_mut(&id) else {
+            return;
+        };
+        let (waiting, content_ms) = (&mut running.waiting, self.step.io().content_ms);
+        match (waiting.front(), event) {
+            (None, event) => {
+                if let Some(running) = self.operations.take(id) {
+                    self.run(Running { content_ms, ..running }, event);
+                }
+            }
+            // Replies from the old layout must not be counted in the new one (rule L4).
+            (Some(first), event @ OperationEvent::LayoutChanged) => {
+                waiting.insert(usize::from(matches!(first, OperationEvent::Start)), event);
+            }
+            (_, OperationEvent::Reply(..)) if waiting.len() >= REPLIES_WAITING_MAX => {}
+            (_, event) => running.push(event, content_ms),
         }
     }
 
-    fn run(&mut self, mut op: AnyOperation, event: OperationEvent) {
-        if let Progress::Until(wake_us) = op.handle(&mut self.step, event) {
-            let wake_us = self.wake_time_us(&op, wake_us);
-            self.operations.insert(op, wake_us);
+    /// Lets an operation handle this event and then those that wait, as far as their rows are in memory.
+    fn run(&mut self, mut running: Running, first: OperationEvent) {
+        let mut next = Some(first);
+        while let Some(event) = next {
+            let (id, load) = (running.op.id(), running.op.load(&mut self.step, &event));
+            if !self.step.take_loaded(&load) {
+                self.step.io_mut().begin_load(LoadWaiter::Suspended(id), load);
+                running.waiting.push_front(event);
+                break;
+            }
+            match running.op.handle(&mut self.step, event) {
+                Some(Progress::Done) => return,
+                Some(Progress::Until(wake_us)) => running.wake_us = self.wake_time_us(&running.op, wake_us),
+                None => {}
+            }
+            if running.op.id() != id {
+                // All other events were meant for the old id.
+                let is_for_all =
+                    |event: &_| matches!(event, OperationEvent::PeerDown(_) | OperationEvent::LayoutChanged);
+                running.waiting.retain(is_for_all);
+            }
+            if let Some(load) = self.step.io_mut().awaited.take() {
+                let waiter = LoadWaiter::Suspended(running.op.id());
+                self.step.io_mut().begin_load(waiter, load);
+                running.waiting.retain(|event| !matches!(event, OperationEvent::Timer));
+                running.waiting.push_front(OperationEvent::Timer);
+                break;
+            }
+            next = running.waiting.pop_front();
+        }
+        self.operations.insert(running);
+    }
+
+    /// Continues a suspended operation. If its load was refused, it asks again after a while. Replies that
+    /// have expired meanwhile are dropped, as they would have been on arrival (rule G2).
+    pub(super) fn resume(&mut self, id: OpId, was_refused: bool) {
+        let Some(mut running) = self.operations.take(id) else {
+            return;
+        };
+        running.load_again_us = was_refused.then(|| self.step.now().after_ms(LOAD_AGAIN_MS));
+        if self.step.is_outlived(running.content_ms) {
+            running.waiting.retain(|event| !carries_records(event));
+            running.content_ms = u64::MAX;
+        }
+        match running.waiting.pop_front_if(|_| !was_refused) {
+            Some(event) => self.run(running, event),
+            None if running.waiting.is_empty() => self.operations.insert(Running {
+                load_again_us: None,
+                ..running
+            }),
+            None => self.operations.insert(running),
         }
     }
 
     /// Tells every operation in flight that this node has another layout.
     pub(super) fn notify_layout_changed(&mut self) {
         for id in self.operations.ids() {
-            let wake_us = self.operations.running.get(&id).map_or(0, |running| running.wake_us);
-            let Some(mut op) = self.operations.take(id) else {
-                continue;
-            };
-            let progress = match &mut op {
-                AnyOperation::Coordinator(_) if self.step.is_planted(Planted::CoordinatorKeepsOldHomes) => None,
-                any => dispatch!(any, &mut self.step, (op, step) => op.layout_changed(step)),
-            };
-            if let Progress::Until(wake_us) = progress.unwrap_or(Progress::Until(wake_us)) {
-                self.operations.insert(op, wake_us);
+            let op = self.operations.running.get(&id).map(|running| &running.op);
+            if !matches!(op, Some(AnyOperation::Coordinator(_)))
+                || !self.step.is_planted(Planted::CoordinatorKeepsOldHomes)
+            {
+                self.wake(id, OperationEvent::LayoutChanged);
             }
         }
     }
@@ -187,7 +283,16 @@ impl Turn<'_> {
             if wake_us > now_us {
                 break;
             }
-            self.wake(id, OperationEvent::Timer);
+            if self
+                .operations
+                .running
+                .get(&id)
+                .is_some_and(|running| running.load_again_us.is_some())
+            {
+                self.resume(id, false);
+            } else {
+                self.wake(id, OperationEvent::Timer);
+            }
         }
     }
 
@@ -207,15 +312,18 @@ impl Turn<'_> {
         loop {
             self.follow_up();
             if let Some(op) = self.next_spawned() {
-                self.run(op, OperationEvent::Start);
+                let running = Running {
+                    op,
+                    wake_us: 0,
+                    content_ms: u64::MAX,
+                    waiting: VecDeque::new(),
+                    load_again_us: None,
+                };
+                self.run(running, OperationEvent::Start);
             } else if let Some(id) = self.step.io_mut().own_synced.pop() {
                 self.wake(id, OperationEvent::OwnSynced);
-            } else if let Some(
-                reply
-                @ (Message::RoundReply { op, .. } | Message::LayoutReply { op, .. } | Message::GcReply { op, .. }),
-            ) = self.step.io_mut().own_replies.pop()
-            {
-                self.wake(op, OperationEvent::Reply(self.step.me(), reply));
+            } else if let Some(envelope) = self.step.io_mut().own_messages.pop_front() {
+                self.take_message(self.step.me(), envelope);
             } else {
                 return;
             }

@@ -1,6 +1,5 @@
 //! What the runtime, operators and the simulator can read of a node between two inputs.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -11,9 +10,8 @@ use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
-use crate::replica::rows::counts::count_orphans;
 use crate::types::garbage::GarbageStats;
-use crate::types::ids::{ActorId, BucketId, SYSTEM_BUCKET};
+use crate::types::ids::{ActorId, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
@@ -22,7 +20,6 @@ use crate::types::storage::{Batch, ReadError, Storage, WriteSeq};
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 use crate::wire::message::OpId;
-use crate::wire::request::ObjectCount;
 
 /// When the node is to be woken, in monotonic microseconds.
 impl Node {
@@ -35,7 +32,10 @@ impl Node {
             self.next_scrub_us(),
             self.next_compare_us(),
             self.anti_entropy.next_registry_repair_us(),
-            self.replica.acceptor().next_us(),
+            self.replica
+                .acceptor()
+                .next_us()
+                .and_then(|due_us| self.replica.loads().delay_due_work(due_us)),
             self.next_layout_us(),
         ];
         let frequent = [self.next_operation_us(), self.next_gossip_us()];
@@ -210,11 +210,6 @@ impl Node {
             unfinished: self.replica.acceptor().unfinished_count(),
             ..self.coordinators.rounds.stats()
         }
-    }
-
-    /// The objects on this node whose bucket is deleted (rule B5). Reads a row for each index shard.
-    pub fn orphans(&self, storage: &dyn Storage) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
-        count_orphans(self.replica.buckets().registry(), storage)
     }
 
     /// What this node knows of the Chord ring.

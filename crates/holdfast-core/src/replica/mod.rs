@@ -18,7 +18,8 @@
 //!
 //! [`Replica`] is their state between two inputs. During an input, higher layers reach a part by its
 //! accessor, as in `step.hints().read(&place)`. `serve` answers other nodes with the help of all parts.
-//! `step.rs` has the time and the outbox, and `scan_skipping_corruption.rs` a scan for work that must go on
+//! `step.rs` has the time and the outbox, `loads.rs` reads rows before a step needs them, and
+//! `scan_skipping_corruption.rs` a scan for work that must go on
 //! despite damage.
 
 pub(crate) mod acceptor;
@@ -29,6 +30,7 @@ pub(crate) mod fingerprints;
 pub(crate) mod garbage;
 pub(crate) mod hints;
 pub(crate) mod layouts;
+mod loads;
 pub(crate) mod parts;
 pub(crate) mod rows;
 pub(crate) mod scan_skipping_corruption;
@@ -49,6 +51,7 @@ use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::LayoutState;
 use crate::replica::parts::ReplicaStep;
 use crate::replica::rows::RowCache;
+use crate::replica::step::Loads;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Storage};
 use crate::wire::message::OpId;
@@ -73,6 +76,7 @@ pub(crate) struct Replica {
     acceptor: AcceptorIndex,
     hints: HintIndex,
     last_op: OpId,
+    loads: Loads,
 }
 
 impl Replica {
@@ -94,6 +98,7 @@ impl Replica {
             fingerprints: FingerprintIndex::unread(config.fingerprint_key),
             chunks: ChunkWork::default(),
             rows: RowCache::default(),
+            loads: Loads::default(),
             // Operation ids of different runs must not meet, so that a late reply to an earlier run finds no
             // operation. Boots are counted anew on a new disk, hence the run.
             last_op: OpId((identity.boot & 0xff) << 56 | (run & 0xffff) << 40),
@@ -103,6 +108,10 @@ impl Replica {
     /// A newer layout that is on disk by now.
     pub(crate) fn take_synced_layout(&mut self) -> Option<Arc<Layout>> {
         self.layouts.take_synced(self.disk.synced())
+    }
+
+    pub(crate) const fn loads(&self) -> &Loads {
+        &self.loads
     }
 
     pub(crate) const fn buckets(&self) -> &RegistryCache {

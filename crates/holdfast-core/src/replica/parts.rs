@@ -4,6 +4,7 @@
 //! the higher ones. The few changes that must go through parts in both directions are methods of
 //! [`ReplicaStep`].
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
@@ -175,10 +176,13 @@ impl<'a> ReplicaStep<'a> {
             membership,
             storage,
             last_op: &mut replica.last_op,
+            loads: &mut replica.loads,
+            loaded: None,
             effects,
             spawned: Vec::new(),
             own_synced: Vec::new(),
-            own_replies: Vec::new(),
+            own_messages: VecDeque::new(),
+            awaited: None,
             follow_ups: FollowUps::default(),
         };
         let buckets = Buckets::new(io, &mut replica.buckets);

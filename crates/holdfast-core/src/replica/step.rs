@@ -1,6 +1,8 @@
 //! What all code may use while the node handles one input: the time, the members, and the outbox.
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
@@ -15,8 +17,21 @@ use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::ROUNDS_LEVEL;
 use crate::wire::effect::Effect;
+use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
-use crate::wire::operation::Operation;
+use crate::wire::operation::{Operation, Progress};
+
+/// The pause before a load that was refused is asked for again, in milliseconds.
+pub(crate) const LOAD_AGAIN_MS: u64 = 100;
+
+/// A disk is stalled if a load has waited this long, in microseconds. A busy hard disk takes a tenth of it.
+const STALLED_US: u64 = 1_000_000;
+
+/// A get repeats its request no sooner than this, in microseconds.
+const RESENT_AFTER_US: u64 = 10_000;
+
+/// Chunks for stand-ins that may wait for a load. Each holds up to 4 MiB.
+const CHUNKS_WAITING_MAX: usize = 32;
 
 /// The time and the outbox of one input. Every part of the replica, and every layer, is built on it.
 pub(crate) struct Io<'a> {
@@ -31,13 +46,18 @@ pub(crate) struct Io<'a> {
     /// Only the replica touches the disk. Higher layers ask its parts.
     pub(super) storage: &'a mut dyn Storage,
     pub(super) last_op: &'a mut OpId,
+    pub(super) loads: &'a mut Loads,
+    /// The rows that are in memory during this input.
+    pub(super) loaded: Option<Arc<Load>>,
     pub(crate) effects: &'a mut Vec<Effect>,
     /// Operations of the replica that begin at the end of the input.
     pub(crate) spawned: Vec<Box<dyn Operation<ReplicaLayer>>>,
     /// Operations whose own copy was on disk already when they asked.
     pub(crate) own_synced: Vec<OpId>,
-    /// What this node has answered to its own requests, such as those of its rounds.
-    pub(crate) own_replies: Vec<Message>,
+    /// What this node has sent to itself, as a home or a coordinator. It arrives at the end of the input.
+    pub(crate) own_messages: VecDeque<Envelope>,
+    /// The rows for which the present operation wants to be suspended.
+    pub(crate) awaited: Option<Load>,
     pub(crate) follow_ups: FollowUps,
 }
 
@@ -56,6 +76,59 @@ impl Io<'_> {
             },
             message,
         }
+    }
+
+    pub(super) fn post(&mut self, to: NodeId, envelope: Envelope) {
+        if to == self.config.node {
+            self.own_messages.push_back(envelope);
+        } else {
+            self.effects.push(Effect::Send(to, envelope));
+        }
+    }
+
+    /// Asks the runtime to load rows for a waiter.
+    pub(crate) fn begin_load(&mut self, waiter: LoadWaiter, load: Load) {
+        self.loads.last.0 += 1;
+        let (token, load) = (self.loads.last, Arc::new(load));
+        self.effects.push(Effect::Load(token, load.clone()));
+        self.loads.waiters.insert(token, (waiter, load, self.now.mono_us));
+    }
+
+    /// Loads rows for a member's request. The request is dropped, as the network may do, if the same one
+    /// waits already or if it would hold one chunk too many in memory.
+    pub(crate) fn load_for_request(&mut self, from: NodeId, envelope: Envelope, load: Load) {
+        let is_chunk = |envelope: &Envelope| matches!(envelope.message, Message::WriteChunk { .. });
+        let waiting = self
+            .loads
+            .waiters
+            .values()
+            .filter_map(|(waiter, _, begun_us)| match waiter {
+                LoadWaiter::Request(by, waiting) => Some((*by, &**waiting, *begun_us)),
+                _ => None,
+            });
+        // Only a request that has waited long can have been sent again.
+        let mut old = waiting
+            .clone()
+            .take_while(|(.., begun_us)| begun_us + RESENT_AFTER_US <= self.now.mono_us);
+        let is_resent = old.any(|(by, waiting, _)| by == from && waiting.message == envelope.message);
+        let chunks = || waiting.filter(|(_, waiting, _)| is_chunk(waiting)).count();
+        if !is_resent && (!is_chunk(&envelope) || chunks() < CHUNKS_WAITING_MAX) {
+            self.begin_load(LoadWaiter::Request(from, Box::new(envelope)), load);
+        }
+    }
+
+    /// Returns who waited for a load. If it has succeeded, its rows count as loaded for the rest of this input.
+    pub(crate) fn end_load(&mut self, token: LoadToken, has_succeeded: bool) -> Option<LoadWaiter> {
+        let (waiter, load, _) = self.loads.waiters.remove(&token)?;
+        self.loaded = has_succeeded.then_some(load);
+        if matches!(waiter, LoadWaiter::DueWork) {
+            self.loads.due_work_us = if has_succeeded {
+                0
+            } else {
+                self.now.after_ms(LOAD_AGAIN_MS)
+            };
+        }
+        Some(waiter)
     }
 
     /// Gives gossip a datagram, and the disk on which it keeps the marks of maintenance.
@@ -140,14 +213,58 @@ pub(crate) trait Step<'a> {
         *last
     }
 
+    /// Whether the rows of a load are in memory, so that a step may read them (rule Q5). A load serves one
+    /// step, because two scans that follow each other cannot be told apart.
+    fn take_loaded(&mut self, load: &Load) -> bool {
+        load.is_empty()
+            || self.io_mut().loaded.take_if(|loaded| **loaded == *load).is_some()
+            || self.is_planted(Planted::RowsNotLoaded)
+    }
+
+    /// Whether a load has waited so long that other homes should coordinate writes.
+    fn is_disk_stalled(&self) -> bool {
+        self.io()
+            .loads
+            .oldest_us()
+            .is_some_and(|begun_us| begun_us + STALLED_US <= self.now().mono_us)
+    }
+
+    /// Suspends the present operation unless these rows are in memory. It must return the result at once,
+    /// and its `timer` must lead back to this call.
+    #[must_use]
+    fn await_rows(&mut self, load: Load) -> Option<Progress> {
+        if self.take_loaded(&load) {
+            return None;
+        }
+        self.io_mut().awaited = Some(load);
+        Some(Progress::Until(self.now().mono_us))
+    }
+
+    /// Whether work that is due, and belongs to no operation, has its rows in memory. If not they are
+    /// loaded, and the work is still due at the end of that input.
+    fn has_loaded_due_work(&mut self, load: Load) -> bool {
+        let is_loaded = self.take_loaded(&load);
+        if !is_loaded && self.io().loads.due_work_us <= self.now().mono_us {
+            self.io_mut().loads.due_work_us = u64::MAX;
+            self.io_mut().begin_load(LoadWaiter::DueWork, load);
+        }
+        is_loaded
+    }
+
+    /// Loads rows for an operation, which goes on meanwhile. `Operation::own_loaded` follows.
+    fn load_for(&mut self, op: OpId, load: Load) {
+        self.io_mut().begin_load(LoadWaiter::Operation(op), load);
+    }
+
     /// Appends an effect for the runtime.
     fn emit(&mut self, effect: Effect) {
         self.io_mut().effects.push(effect);
     }
 
-    /// Sends to a member.
+    /// Sends to a member, which may be this node.
     fn send(&mut self, to: NodeId, message: Message, about: About) {
-        self.emit(Effect::Send(to, self.io().envelope(message, about)));
+        let envelope = self.io().envelope(message, about);
+        self.io_mut().post(to, envelope);
     }
 
     fn reply(&mut self, to: NodeId, message: Message) {
@@ -158,6 +275,49 @@ pub(crate) trait Step<'a> {
     fn tell(&mut self, event: ClusterEvent) {
         self.emit(Effect::Event(event));
     }
+}
+
+/// The loads that the runtime has not answered yet.
+#[derive(Default)]
+pub(crate) struct Loads {
+    /// Each with the time at which it began, in monotonic microseconds.
+    waiters: BTreeMap<LoadToken, (LoadWaiter, Arc<Load>, u64)>,
+    last: LoadToken,
+    /// Due work asks for no load before this time, so that it has one under way at most.
+    due_work_us: u64,
+}
+
+impl Loads {
+    pub(crate) fn count(&self) -> usize {
+        self.waiters.len()
+    }
+
+    /// When the oldest load for a request began, in monotonic microseconds. Background work reads much at
+    /// once, and may take long on a sound disk.
+    pub(crate) fn oldest_us(&self) -> Option<u64> {
+        let is_for_request = |waiter: &LoadWaiter| matches!(waiter, LoadWaiter::Operation(_) | LoadWaiter::Request(..));
+        self.waiters
+            .values()
+            .find(|(waiter, ..)| is_for_request(waiter))
+            .map(|(.., begun_us)| *begun_us)
+    }
+
+    /// When work that is due at this time can ask for its rows. `None`: it waits for a load.
+    pub(crate) fn delay_due_work(&self, due_us: u64) -> Option<u64> {
+        (self.due_work_us != u64::MAX).then_some(due_us.max(self.due_work_us))
+    }
+}
+
+/// Who waits for a load.
+pub(crate) enum LoadWaiter {
+    /// An operation that has asked for it, and handles other events meanwhile.
+    Operation(OpId),
+    /// An operation that is suspended, because its next event reads these rows.
+    Suspended(OpId),
+    /// Work that is checked at the end of every input.
+    DueWork,
+    /// A member's request. To its sender the wait is a delay in the network.
+    Request(NodeId, Box<Envelope>),
 }
 
 /// Work that the replica finds necessary, and that only a higher layer can do. The node begins it at the

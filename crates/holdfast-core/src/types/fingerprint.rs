@@ -26,7 +26,7 @@ pub struct Digest(pub [u8; 16]);
 pub(crate) const SEGMENT_ROWS: usize = 512;
 
 /// Rows at which a segment is cut.
-const SEGMENT_ROWS_MAX: u64 = 4 * SEGMENT_ROWS as u64;
+pub(crate) const SEGMENT_ROWS_MAX: u64 = 4 * SEGMENT_ROWS as u64;
 
 /// Key of the hash. Secret, and the same on every member.
 #[derive(Clone, Copy)]
@@ -329,6 +329,16 @@ impl Segments {
             // A segment is removed with its last row. Otherwise keys that come and go would each leave one.
             self.by_start.remove(&start);
             self.grown.remove(&start);
+        }
+    }
+
+    /// The segment that [`Self::take_grown`] takes next.
+    pub(crate) fn first_grown(&mut self) -> Option<KeyRange> {
+        loop {
+            if let Some(segment) = self.range_of(self.grown.first()?) {
+                return Some(segment);
+            }
+            self.grown.pop_first();
         }
     }
 

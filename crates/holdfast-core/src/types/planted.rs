@@ -7,6 +7,8 @@
 /// A fault, with the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
+    /// Q5: a step reads its rows without loading them first.
+    RowsNotLoaded,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.
@@ -217,7 +219,7 @@ pub enum Planted {
 impl Planted {
     /// The faults that the first thousand seeds meet. The others need more coincidences; tests of
     /// the simulator play them by hand.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::LivesLeftOut,
         Self::SecondPassLeftOut,
         Self::AnswerBeforeOwnSync,
@@ -242,6 +244,7 @@ impl Planted {
         Self::LostDiskAnswers,
         Self::RefutationLeftOut,
         Self::HearsayBelieved,
+        Self::RowsNotLoaded,
     ];
 
     /// The same for runs with clients that race by conditional writes.

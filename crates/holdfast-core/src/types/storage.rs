@@ -1,12 +1,13 @@
 //! What the core asks of a disk. `holdfast-store` has a real engine and one in memory that loses
 //! what was not synced. Both pass the same tests.
 //!
-//! Reads of rows are synchronous, since rows are small and a coordinator reads and writes its own
-//! record in one step (rule Q1). Writes of rows are visible at once and durable later: the engine
-//! gathers many into one sync, and then reports [`crate::node::Input::Synced`]. Chunks are large,
-//! so they are read and written in the background.
+//! Reads of rows are synchronous, since a coordinator reads and writes its own record in one step
+//! (rule Q1). They do not wait for the disk, because the step has its rows loaded first
+//! ([`crate::wire::load`]). Writes of rows are visible at once and durable later: the engine gathers
+//! many into one sync, and then reports [`crate::node::Input::Synced`]. Chunks are large, so they
+//! are read and written in the background.
 //!
-//! **Weak**: a row that is in no cache blocks the node for one disk read.
+//! The reads track their caller, so that the simulator can name the one whose row was not loaded.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -98,7 +99,7 @@ pub enum ReadError {
     /// The checksum does not match. The row or chunk is damaged, not absent.
     Corrupt,
     Io,
-    /// Too much waits for the disk already. Rows never give this error.
+    /// Too much waits for the disk already. Only a load and the read of a chunk give this error.
     Overloaded,
 }
 
@@ -137,10 +138,12 @@ pub struct ChunkHeader {
 /// One node's disk, as the core sees it.
 pub trait Storage {
     /// The row at `key`, including writes that are not synced yet.
+    #[track_caller]
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError>;
 
     /// Visits the rows with `from <= key < to` in key order, including writes that are not synced
     /// yet.
+    #[track_caller]
     fn scan(
         &self,
         space: Space,
@@ -191,6 +194,7 @@ pub trait Storage {
 
     /// Headers of up to `count_max` chunks of a partition with ids above `after`, in the order of
     /// their ids.
+    #[track_caller]
     fn chunks(
         &self,
         partition: Partition,

@@ -8,6 +8,7 @@ use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::registry::Registry;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
+use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::Envelope;
 use crate::wire::request::Answer;
 
@@ -24,6 +25,8 @@ pub enum Effect {
     /// Send a datagram to a member. It may be lost, doubled or late.
     Datagram(NodeId, Bytes),
     Answer(ClientToken, Answer),
+    /// Read these rows into memory, without the node. `Input::Loaded` with this token must follow.
+    Load(LoadToken, Arc<Load>),
     /// Give a client the result of a lookup.
     Found(ClientToken, LookupResult),
     /// Buckets or access keys changed.

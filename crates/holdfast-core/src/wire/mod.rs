@@ -3,12 +3,14 @@
 //!
 //! `request` and `registry_change` are what clients ask, and `fault` is why they are refused. `message` is
 //! what nodes say, with `round_message`, `layout_message` and `route_reply` for Paxos, layouts and
-//! gateways. `effect` goes to the runtime, and `operation` is the state machine that awaits replies.
+//! gateways. `effect` goes to the runtime, `load` names rows to read from the disk, and `operation` is the state
+//! machine that awaits replies.
 
 pub mod effect;
 pub(crate) mod fault;
 pub mod format;
 pub mod layout_message;
+pub mod load;
 pub mod message;
 pub(crate) mod operation;
 pub mod registry_change;

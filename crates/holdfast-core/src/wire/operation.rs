@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::types::ids::{NodeId, Tick};
 use crate::types::storage::{ChunkWriteError, ReadError};
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 
 /// Unanswered messages are sent again after this long: longer than a slow disk's sync, much shorter than a client's
@@ -33,7 +34,7 @@ pub(crate) enum Progress {
 /// What can happen to an operation.
 #[expect(
     clippy::large_enum_variant,
-    reason = "an event is passed on and never stored, so a box would only cost an allocation"
+    reason = "an event is passed on and seldom stored, so a box would only cost an allocation"
 )]
 pub(crate) enum OperationEvent {
     /// It begins.
@@ -53,6 +54,10 @@ pub(crate) enum OperationEvent {
     },
     /// Messages can no longer be sent to a member.
     PeerDown(NodeId),
+    /// This node has adopted another layout.
+    LayoutChanged,
+    /// The rows that it asked for are in memory, or the disk is too busy to read them.
+    OwnLoaded(Result<(), ReadError>),
     /// The batch that it waits for is on this node's disk.
     OwnSynced,
     /// Its chunk was written to this node's disk, or could not be.
@@ -67,6 +72,14 @@ pub(crate) enum OperationEvent {
 pub(crate) trait Operation<L: Layer>: Send {
     /// Its present id. It takes a new one when it asks again, so that late replies find no operation.
     fn id(&self) -> OpId;
+
+    /// The rows that handling this event will read (rule Q5). Until they are in memory the operation is
+    /// suspended: its events wait in order, and its timer does not fire. An operation that a client
+    /// waits for and that can do without this disk calls `load_for` instead.
+    fn load(&self, step: &L::Step<'_>, event: &OperationEvent) -> Load {
+        let _ = (step, event);
+        Load::NONE
+    }
 
     /// See [`OperationEvent::Start`].
     fn start(&mut self, step: &mut L::Step<'_>) -> Progress;
@@ -91,6 +104,12 @@ pub(crate) trait Operation<L: Layer>: Send {
     fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
         let _ = step;
         None
+    }
+
+    /// See [`OperationEvent::OwnLoaded`].
+    fn own_loaded(&mut self, step: &mut L::Step<'_>, result: Result<(), ReadError>) -> Progress {
+        let _ = result;
+        self.timer(step)
     }
 
     /// See [`OperationEvent::OwnSynced`].
@@ -132,9 +151,11 @@ pub(crate) trait Operation<L: Layer>: Send {
         false
     }
 
-    /// Handles an event.
-    fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Progress {
-        match event {
+    /// Handles an event. `None`: it goes on waiting as before.
+    fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Option<Progress> {
+        Some(match event {
+            OperationEvent::LayoutChanged => return self.layout_changed(step),
+            OperationEvent::OwnLoaded(result) => self.own_loaded(step, result),
             OperationEvent::Start => self.start(step),
             OperationEvent::Reply(from, message) => self.reply(step, from, message),
             OperationEvent::Timer => self.timer(step),
@@ -144,6 +165,6 @@ pub(crate) trait Operation<L: Layer>: Send {
             OperationEvent::OwnChunkWritten(result) => self.own_chunk_written(step, result),
             OperationEvent::OwnChunksRemoved(result) => self.own_chunks_removed(step, result),
             OperationEvent::OwnChunkRead(result) => self.own_chunk_read(step, result),
-        }
+        })
     }
 }

@@ -1,6 +1,6 @@
 //! Feeds inputs to the core and carries out the effects that it returns.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -9,14 +9,15 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, WriteSeq};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
+use holdfast_core::wire::load::{Load, LoadToken};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadFault, WriteFault};
-use holdfast_store::{ChunkSlice, Completions, StoreFailure};
+use holdfast_store::{ChunkSlice, Completions, LoadedRows, StoreFailure};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
@@ -31,11 +32,84 @@ use crate::runtime::members::address_book::is_moves_message;
 /// How long after messages to a member were dropped this node compares its data with it.
 const COMPARE_AFTER_DROPS: Duration = Duration::from_secs(10);
 
+/// Cached loads that one thread runs in a row. A listing of millions of deletions asks for one after the
+/// other, and must not keep a thread from its connections.
+const LOADS_IN_A_ROW_MAX: usize = 32;
+
 /// Gives an answer to its client, if that is still waiting.
 fn hand_over<T>(clients: &Mutex<HashMap<u64, oneshot::Sender<T>>>, token: ClientToken, answer: T) {
     let client = clients.lock().remove(&token.0);
     if let Some(client) = client {
         let _ = client.send(answer);
+    }
+}
+
+/// What the runtime needs to know of a step once it has released the lock.
+struct FinishedStep {
+    last_write: WriteSeq,
+    has_written: bool,
+    /// Gossip continues on an idle node, so it does not count as activity.
+    is_gossip: bool,
+    entries_unreadable: u64,
+    /// Freed without the lock.
+    _rows: LoadedRows,
+}
+
+impl Core {
+    /// All that happens under the lock. It is never inlined, so that profiles show its share.
+    #[inline(never)]
+    fn take_input(&mut self, inner: &Inner, input: Input, rows: LoadedRows, effects: &mut Vec<Effect>) -> FinishedStep {
+        let Self { node, store, held } = self;
+        let (begun, write_before) = (inner.started.elapsed(), store.last_write());
+        let is_gossip = match input {
+            Input::Datagram(..) => true,
+            Input::Timer => node.next_operation_us().is_none(),
+            _ => false,
+        };
+        if let Input::Loaded(token, _) = input {
+            store.end_load(token, rows);
+        }
+        let now = Now {
+            wall_ms: unix_ms(),
+            mono_us: begun.as_micros() as u64,
+        };
+        node.handle(now, input, store, effects);
+        // Done under the lock, so that an older registry or wake-up time never replaces a newer one.
+        let mut has_left = false;
+        for effect in effects.iter() {
+            match effect {
+                Effect::Load(token, _) => store.begin_load(*token),
+                Effect::RegistryChanged(_) => {
+                    // Requests are judged by the registry at once, so a killed process must not lose it.
+                    inner.engine.write_out(store.last_write());
+                    if !inner.engine.has_failed() {
+                        *inner.registry.write() = node.registry();
+                    }
+                }
+                Effect::LayoutChanged(layout) => {
+                    inner.layout.send_replace(layout.clone());
+                    inner.leases.holders.lock().lose_track(Instant::now());
+                    has_left |= layout.role(inner.identity.node).is_none();
+                }
+                _ => {}
+            }
+        }
+        if has_left {
+            effects.clear();
+            inner.drop_clients();
+        }
+        inner
+            .timer
+            .set(node.next_timer_us(), node.next_operation_us().is_some());
+        let step = FinishedStep {
+            last_write: store.last_write(),
+            has_written: store.last_write() > write_before,
+            is_gossip,
+            entries_unreadable: node.entries_unreadable(),
+            _rows: store.end_step(),
+        };
+        *held += inner.started.elapsed() - begun;
+        step
     }
 }
 
@@ -50,53 +124,69 @@ impl Inner {
 
     /// Gives the core one input and carries out its effects.
     pub(super) fn feed(&self, input: Input) {
-        // Gossip continues on an idle node, so it does not count as activity.
-        let mut is_gossip = matches!(input, Input::Datagram(..));
-        let is_timer = matches!(input, Input::Timer);
-        let mut effects = Vec::new();
-        let entries_unreadable = {
-            let mut core = match self.core.lock() {
-                Ok(core) => core,
-                // A panic in the core is a bug. Its memory may contradict its disk, so the node
-                // must stop.
-                Err(_) => return self.stop_by_itself(StopReason::CorePanicked),
-            };
-            if self.stopping.load(Ordering::Acquire) {
-                return;
-            }
-            let Core { node, engine } = &mut *core;
-            is_gossip |= is_timer && node.next_operation_us().is_none();
+        self.feed_loaded(input, LoadedRows::default());
+    }
 
-            node.handle(self.now(), input, engine, &mut effects);
-            if engine.has_failed() {
-                // The core takes a write for done that may have failed, so none of its effects may
-                // leave the node. The store reports the failure.
-                return self.drop_clients();
+    /// Gives the core an input with the rows that were loaded for it. Rows that the core asks for in turn are
+    /// read by this thread if they are cached, and otherwise by one that may wait for the disk (rule Q5).
+    fn feed_loaded(&self, input: Input, rows: LoadedRows) {
+        let mut loads = VecDeque::new();
+        self.step(input, rows, &mut loads);
+        let mut steps = 0;
+        while let Some((token, load)) = loads.pop_front() {
+            if steps < LOADS_IN_A_ROW_MAX
+                && let Some(rows) = self.engine.load_cached(&load)
+            {
+                steps += 1;
+                self.step(Input::Loaded(token, Ok(())), rows, &mut loads);
+                continue;
             }
-            // Done under the lock, so that an older registry or wake-up time never replaces a newer
-            // one.
-            for effect in &effects {
-                match effect {
-                    Effect::RegistryChanged(_) => *self.registry.write() = node.registry(),
-                    Effect::LayoutChanged(layout) => {
-                        self.layout.send_replace(layout.clone());
-                        self.leases.holders.lock().lose_track(Instant::now());
-                        if layout.role(self.identity.node).is_none() {
-                            return self.drop_clients();
-                        }
-                    }
-                    _ => {}
+            let inner = self.itself.clone();
+            self.engine.load_in_background(load, move |rows| {
+                if let Some(inner) = inner.upgrade() {
+                    let result = rows.as_ref().map(drop).map_err(|error| *error);
+                    inner.feed_loaded(Input::Loaded(token, result), rows.unwrap_or_default());
                 }
-            }
-            self.timer.set(node.next_timer_us(), node.next_operation_us().is_some());
-            node.entries_unreadable()
+            });
+        }
+    }
+
+    /// Lets the core handle one input, writes its batches, and carries out all its effects but the loads.
+    fn step(&self, input: Input, rows: LoadedRows, loads: &mut VecDeque<(LoadToken, Arc<Load>)>) {
+        let mut effects = Vec::new();
+        // A panic in the core is a bug. Its memory may contradict its disk, so the node must stop.
+        let Ok(mut core) = self.core.lock() else {
+            return self.stop_by_itself(StopReason::CorePanicked);
         };
-        if !is_gossip {
+        if self.stopping.load(Ordering::Acquire) {
+            return;
+        }
+        let step = core.take_input(self, input, rows, &mut effects);
+        drop(core);
+        // Rule D2 assumes that a killed process has lost nothing that others have seen. Gossip shows no rows.
+        if effects
+            .iter()
+            .any(|effect| !matches!(effect, Effect::Load(..) | Effect::Datagram(..)))
+        {
+            self.engine.write_out(step.last_write);
+        }
+        if step.has_written {
+            self.engine.sync_soon(step.last_write);
+        }
+        if self.engine.has_failed() {
+            // The core takes a write for done that may have failed, so none of its effects may
+            // leave the node. The store reports the failure.
+            return self.drop_clients();
+        }
+        if !step.is_gossip {
             self.timer.note_activity();
         }
-        self.log_unreadable_rows(entries_unreadable);
+        self.log_unreadable_rows(step.entries_unreadable);
         for effect in effects {
-            self.apply_effect(effect);
+            match effect {
+                Effect::Load(token, load) => loads.push_back((token, load)),
+                effect => self.apply_effect(effect),
+            }
         }
     }
 
@@ -144,6 +234,8 @@ impl Inner {
             Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),
             Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
+            // `feed` reads the rows. A node that stops needs none.
+            Effect::Load(..) => {}
             // `feed` has published it, and `members::changes::follow` does the rest.
             Effect::LayoutChanged(_) => {}
             // `feed` has published the new registry.

@@ -27,11 +27,11 @@ pub(super) fn spawn_read(inner: &Weak<Inner>, token: ChunkToken, range: ChunkSli
     let inner = inner.clone();
     runtime.spawn(async move {
         let Some(inner) = inner.upgrade() else { return };
-        if let CachedRead::Hit(bytes) = inner.chunks.read_cached(range) {
+        if let CachedRead::Hit(bytes) = inner.engine.read_cached(range) {
             return inner.feed(Input::ChunkRead(token, Ok(Some(bytes))));
         }
         let waiting = Arc::downgrade(&inner);
-        inner.chunks.read_in_background(range, move |result| {
+        inner.engine.read_in_background(range, move |result| {
             if let Some(inner) = waiting.upgrade() {
                 inner.feed(Input::ChunkRead(token, result));
             }
@@ -55,12 +55,12 @@ impl LocalChunks for Inner {
     fn read_cached(&self, read: &ReadChunk) -> CachedRead {
         // The core sees nothing of a long download, and the node would count as idle.
         self.timer.note_activity();
-        self.chunks.read_cached(self.chunk_range(read))
+        self.engine.read_cached(self.chunk_range(read))
     }
 
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes> {
         let (sender, receiver) = oneshot::channel();
-        self.chunks.read_in_background(self.chunk_range(read), |result| {
+        self.engine.read_in_background(self.chunk_range(read), |result| {
             if let Ok(Some(bytes)) = result {
                 let _ = sender.send(bytes);
             }

@@ -8,8 +8,8 @@
 //! `driver` is that loop. Around it, `members` tracks the other nodes, `layouts` changes the layout,
 //! `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, and `gateways` serves gateways.
 //!
-//! **Invariants:** the core takes one input at a time and never waits. Its effects are carried out
-//! after the lock is released.
+//! **Invariants:** the core takes one input at a time. Its effects are carried out, its rows are loaded and
+//! its batches are written while the lock is released. Decision 41 has the few exceptions.
 
 mod cluster_spec;
 mod config;
@@ -41,21 +41,21 @@ pub use start_error::StartError;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::config::{COLLECTION_PARTS_MAX, LIVES_KEPT, NodeConfig};
 use holdfast_core::layout::Layout;
-use holdfast_core::node::{Load, Node, stored_layout};
+use holdfast_core::node::{Node, NodeLoad, stored_layout};
 use holdfast_core::registry::Registry;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use holdfast_core::types::storage::Storage;
 use holdfast_core::wire::request::Answer;
-use holdfast_store::Engine;
+use holdfast_store::{BufferedStore, Engine};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 
@@ -88,8 +88,10 @@ struct Inner {
     /// The core and its store. Locked for one input at a time, never across an await. This lock is
     /// that of `std`, because the node learns of a panic in the core by its poisoning.
     core: std::sync::Mutex<Core>,
-    /// The same store, for reads of chunks that need no lock.
-    chunks: Engine,
+    /// The engine beneath the core's store, for all that needs no lock.
+    engine: Engine,
+    /// For loads that end on another thread.
+    itself: Weak<Self>,
     peers: OnceLock<PeerConnections>,
     client: OnceLock<WeakClusterClient>,
     gateway_tasks: Arc<Semaphore>,
@@ -135,7 +137,9 @@ struct Inner {
 
 struct Core {
     node: Node,
-    engine: Engine,
+    store: BufferedStore,
+    /// How long the lock was held for inputs.
+    held: Duration,
 }
 
 impl RunningNode {
@@ -178,14 +182,19 @@ impl RunningNode {
         engine.forget_loss();
         record_store_history(&config.data, StoreHistory::Present).map_err(StartError::Identity)?;
         let (actor, boot, entries_unreadable) = (node.actor(), node.boot(), node.entries_unreadable());
-        let inner = Arc::new(Inner {
+        let inner = Arc::new_cyclic(|itself| Inner {
+            itself: itself.clone(),
             layout: watch::Sender::new(node.layout().clone()),
             registry: RwLock::new(node.registry()),
             registry_changes: watch::Sender::new(()),
             leases: leases::NodeLeases::new(had != StoreHistory::Never),
             entries_unreadable: AtomicU64::new(0),
-            chunks: engine.clone(),
-            core: std::sync::Mutex::new(Core { node, engine }),
+            core: std::sync::Mutex::new(Core {
+                node,
+                store: BufferedStore::new(engine.clone()),
+                held: Duration::ZERO,
+            }),
+            engine,
             peers: OnceLock::new(),
             client: OnceLock::new(),
             gateway_tasks: Arc::new(Semaphore::new(gateways::messages::GATEWAY_TASKS_MAX)),
@@ -301,7 +310,7 @@ impl RunningNode {
 
     /// How much the core has in progress.
     #[must_use]
-    pub fn load(&self) -> Load {
+    pub fn load(&self) -> NodeLoad {
         self.inner.lock_core().node.load()
     }
 
@@ -310,13 +319,13 @@ impl RunningNode {
     pub fn freeable_bytes(&self) -> u64 {
         let noted = self.garbage().bytes;
         // The homes of a key note all its chunks, also those on other members.
-        noted.min(self.inner.chunks.gauge().stored_bytes().unwrap_or(u64::MAX))
+        noted.min(self.inner.engine.gauge().stored_bytes().unwrap_or(u64::MAX))
     }
 
     /// Whether free disk space has reached the reserve, so that writes are refused.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.inner.lock_core().engine.is_full()
+        self.inner.engine.is_full()
     }
 }
 

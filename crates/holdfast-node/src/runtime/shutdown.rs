@@ -82,10 +82,16 @@ impl RunningNode {
             // Its memory may contradict its disk, so it must not mark this end as clean.
             Err(TryLockError::Poisoned(_)) => return Err(StopError::CorePanicked),
         };
-        let Core { node, engine } = &mut *core;
+        let Core { node, store, .. } = &mut *core;
         // The disk may also fail while a requested stop waits for running requests.
-        let cause = if engine.has_failed() { EndCause::Failure } else { cause };
-        Ok(Some(node.stop(self.inner.now(), cause, engine, last_effects)))
+        let cause = if self.inner.engine.has_failed() {
+            EndCause::Failure
+        } else {
+            cause
+        };
+        let seq = node.stop(self.inner.now(), cause, store, last_effects);
+        self.inner.engine.sync_soon(seq);
+        Ok(Some(seq))
     }
 }
 
@@ -232,7 +238,7 @@ mod tests {
                 fs::write(&note, "").expect("written");
             }
             let node = alone.start().await;
-            let row = node.inner.lock_core().engine.get(Space::Meta, b"identity");
+            let row = node.inner.lock_core().store.get(Space::Meta, b"identity");
             let row = row.expect("readable").expect("there");
             // Row format in docs/internals/format.md: the number of this start, then that of the last start
             // after an unclean end.

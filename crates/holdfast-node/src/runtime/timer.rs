@@ -114,7 +114,7 @@ pub(super) async fn run(inner: Weak<Inner>) {
             is_idle = !node.timer.has_activity.swap(false, Ordering::AcqRel);
             if is_idle {
                 buffers::release();
-                node.lock_core().engine.enter_idle();
+                node.engine.enter_idle();
                 (node.on_idle)();
             }
             continue;

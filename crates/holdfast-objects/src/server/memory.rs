@@ -209,6 +209,12 @@ impl Core {
         let registry = self.node.registry();
         while let Some(input) = inputs.pop_front() {
             self.node.handle(self.now(), input, &mut self.store, &mut effects);
+            // All rows are in memory already.
+            effects.retain(|effect| {
+                let Effect::Load(token, _) = effect else { return true };
+                inputs.push_back(Input::Loaded(*token, Ok(())));
+                false
+            });
             inputs.extend(self.store.take_events().into_iter().map(|event| match event {
                 StoreEvent::Synced(seq) => Input::Synced(seq),
                 StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),

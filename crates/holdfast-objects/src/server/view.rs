@@ -1,7 +1,7 @@
 //! The cluster as one server sees it.
 
 use holdfast_core::layout::Layout;
-use holdfast_core::node::Load;
+use holdfast_core::node::NodeLoad;
 use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
@@ -37,7 +37,7 @@ pub struct ClusterView {
     /// Whether this node may answer for the data on its disk.
     pub soundness: Trust,
     /// Requests that this node is working on.
-    pub load: Load,
+    pub load: NodeLoad,
     /// Members with which this node has not caught up since one of the two was away.
     pub not_caught_up: Vec<NodeId>,
 }
@@ -113,7 +113,7 @@ impl ClusterView {
             forgetting: GarbageStats::default(),
             checked: DiskHealth::default(),
             soundness: Trust::Sound,
-            load: Load::default(),
+            load: NodeLoad::default(),
             not_caught_up: Vec::new(),
             registered_with: None,
         }

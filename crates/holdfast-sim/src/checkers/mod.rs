@@ -13,6 +13,7 @@ pub mod layouts;
 pub mod linearizable;
 pub mod listing;
 pub mod lives;
+pub mod loaded;
 pub mod membership;
 pub mod replaced;
 pub mod retries;
@@ -73,6 +74,8 @@ pub enum Promise {
     FailedDiskReplaced,
     /// What members announce, and what operators say of them, reaches everybody (rule F4).
     FactsSpread,
+    /// A step reads only rows that were loaded for it, unless its disk has had damage (rule Q5).
+    LoadedFirst,
     /// A message means the same after encoding and decoding.
     WireFaithful,
     NoPanic,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::node::count_orphans;
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
 use holdfast_core::types::ids::BucketId;
@@ -199,7 +200,7 @@ impl BucketRaces {
 
     pub(super) fn check(&self, world: &World) -> Option<String> {
         let has_orphans = |id| {
-            world.members.iter().any(|of| matches!(&of.process, Process::Up(node) if node.orphans(&of.disk).is_ok_and(|orphans| orphans.contains_key(id))))
+            world.members.iter().any(|of| matches!(&of.process, Process::Up(node) if count_orphans(&node.registry(), &of.disk).is_ok_and(|orphans| orphans.contains_key(id))))
         };
         let mut kept = self
             .objects

@@ -162,6 +162,7 @@ impl CountedCluster {
                 self.counts.add_datagram(at, &datagram);
                 (to, Input::Datagram(node_at(at), datagram))
             }
+            Effect::Load(token, _) => return self.inputs.push(self.now_us, (at, Input::Loaded(token, Ok(())))),
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
             | Effect::PutDataAside
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),

@@ -9,12 +9,14 @@ use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, S
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_store::MemoryStore;
 
+use crate::checkers::loaded::ReadWatch;
 use crate::observation::RowChange;
 
 /// An in-memory store that logs its writes until somebody takes the log.
 #[derive(Debug, Default)]
 pub struct RecordingDisk {
     pub store: MemoryStore,
+    pub reads: ReadWatch,
     changes: Vec<RowChange>,
     chunk_operations: Vec<ChunkToken>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
@@ -77,7 +79,9 @@ fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {
 
 impl Storage for RecordingDisk {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        self.store.get(space, key)
+        let row = self.store.get(space, key);
+        self.reads.row(space, key, row.is_err());
+        row
     }
 
     fn scan(
@@ -87,7 +91,7 @@ impl Storage for RecordingDisk {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        self.store.scan(space, from, to, visit)
+        self.reads.scan(&self.store, space, from, to, visit)
     }
 
     fn damaged_row(&self, space: Space, from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
@@ -97,6 +101,7 @@ impl Storage for RecordingDisk {
     fn write(&mut self, batch: Batch) -> WriteSeq {
         let seq = WriteSeq(self.store.last_write().0 + 1);
         for (space, key, value) in &batch.changes {
+            self.reads.written(*space, key);
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());
             }
@@ -165,6 +170,9 @@ impl Storage for RecordingDisk {
         after: Option<ChunkId>,
         count_max: usize,
     ) -> Result<Vec<ChunkHeader>, ReadError> {
-        self.store.chunks(partition, after, count_max)
+        let headers = self.store.chunks(partition, after, count_max)?;
+        let last = headers.last().filter(|_| headers.len() == count_max);
+        self.reads.chunks(partition, after, last.map(|header| header.id));
+        Ok(headers)
     }
 }

@@ -25,7 +25,7 @@ use crate::truth::{EPOCH_MS, NodeIx};
 
 /// The longest disk operation. Longer than any client waits, but short enough to end when all
 /// faults have ended.
-const DISK_US_MAX: u64 = 8_000_000;
+pub(super) const DISK_US_MAX: u64 = 8_000_000;
 
 /// Shortest time between two retries of a connection, in microseconds.
 const RETRANSMIT_US: u64 = 200_000;
@@ -65,6 +65,7 @@ impl World {
             chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
             self.check_removal(monitor, chunks);
         }
+        let mut loads = Vec::new();
         for effect in effects {
             if let Effect::Answer(_, Answer::Put(outcome))
             | Effect::Send(
@@ -89,6 +90,7 @@ impl World {
                 Effect::LayoutAnswer(token, result) => self.change_answered(monitor, token, &result),
                 Effect::Send(to, envelope) => self.send(monitor, member, to, envelope),
                 Effect::Answer(token, answer) => self.answer(monitor, member, token, answer),
+                Effect::Load(token, load) => loads.push((token, load)),
                 Effect::Datagram(to, bytes) => self.send_datagram(monitor, member, to, &bytes),
                 Effect::Event(event) => self.note_event(monitor, member, event),
                 Effect::PutDataAside => {
@@ -110,6 +112,7 @@ impl World {
         self.plan_disk(member);
         self.plan_timer(member);
         self.plan_gossip(member);
+        self.begin_loads(monitor, member, cause, loads);
     }
 
     /// A broken promise, if a node whose clock is off has just begun a write.

@@ -12,6 +12,7 @@ mod faults;
 mod gateway;
 mod gossip;
 mod lifecycle;
+mod loads;
 mod lost_disk;
 mod machine;
 mod members;
@@ -33,11 +34,14 @@ use holdfast_core::types::storage::{ChunkToken, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest};
+use holdfast_store::LoadedRows;
 
+use crate::checkers::Promise;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 use crate::plan::SeedPlan;
 use crate::rng::{Rng, Stream};
+use crate::trace_text;
 use crate::truth::WriteIx;
 
 pub use disk::RecordingDisk;
@@ -118,6 +122,7 @@ enum Event {
         incarnation: u32,
         token: ChunkToken,
     },
+    LoadDone(Box<loads::PendingLoad>),
     Arrive {
         member: usize,
         token: ClientToken,
@@ -194,6 +199,7 @@ pub struct World {
     fault_rng: Rng,
     gossip_rng: Rng,
     change_rng: Rng,
+    load_rng: Rng,
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,
@@ -241,6 +247,7 @@ impl World {
             planted,
             fault_rng: Rng::new(plan.seed, Stream::Faults),
             gossip_rng: Rng::new(plan.seed, Stream::Gossip),
+            load_rng: Rng::new(plan.seed, Stream::Loads),
             change_rng: Rng::new(plan.seed, Stream::Changes),
             asked_changes: BTreeMap::new(),
             faults_from_us: None,
@@ -433,6 +440,7 @@ impl World {
                 incarnation,
                 token,
             } => self.chunk_done(monitor, member, incarnation, token),
+            Event::LoadDone(load) => self.load_done(monitor, *load),
             Event::Arrive { member, token, request } => self.arrive(monitor, member, token, *request),
             Event::Detect { from, to } => self.detect(monitor, from, to),
             Event::Start { member } => self.start(monitor, member),
@@ -487,12 +495,25 @@ impl World {
             return;
         };
         let cause = Cause::of(&input, node);
+        self.feed_loaded(monitor, member, input, cause, LoadedRows::default());
+    }
+
+    /// Gives a node an input for which these rows were loaded.
+    fn feed_loaded(&mut self, monitor: &mut Monitor, member: usize, input: Input, cause: Cause, rows: LoadedRows) {
         effects::note_input(self, monitor, member, &input);
         let of = &mut self.members[member];
         let now = of.clock.read(self.now_us);
         let mut effects: Vec<Effect> = Vec::new();
         if let Process::Up(node) = &mut of.process {
+            let kind = trace_text::input_kind(&input);
+            of.disk.reads.begin_step(rows);
             node.handle(now, input, &mut of.disk, &mut effects);
+            let found = of
+                .disk
+                .reads
+                .end_step()
+                .map(|read| format!("n{member} reads {read} on the input `{kind}`"));
+            monitor.report(self.now_us, Promise::LoadedFirst, found);
         }
         self.after_step(monitor, member, cause, effects);
     }
@@ -508,6 +529,7 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::ChunkDone { member, .. }
         | Event::Arrive { member, .. }
         | Event::Detect { from: member, .. } => Some(*member),
+        Event::LoadDone(load) => Some(load.member),
         Event::Client(_)
         | Event::Rush(_)
         | Event::Start { .. }

@@ -83,6 +83,7 @@ impl World {
                 Thing::Chunk(partition, id) => store.corrupt_chunk(*partition, *id),
             };
             if rots {
+                self.members[victim].disk.reads.note_damage(true);
                 monitor.rotting = Some(self.ids[victim]);
                 monitor.coverage.note(Situation::Rotted);
                 monitor

@@ -13,6 +13,7 @@ mod member_races;
 mod members;
 mod one_key;
 mod planted;
+mod slow_disk;
 mod small_cluster;
 mod traffic;
 mod writes;

@@ -120,6 +120,8 @@ pub(crate) struct SmallCluster {
     configure: fn(&mut NodeConfig),
     /// The node whose disk syncs nothing.
     stalled: Option<usize>,
+    /// The node whose disk answers no load of rows, and the loads that wait.
+    hanging: Option<(usize, Vec<Input>)>,
     /// Whether a message from one node to another is lost.
     pub(crate) loses: fn(usize, usize, &Message) -> bool,
     /// Whether all requests for a comparison are lost.
@@ -164,6 +166,7 @@ impl SmallCluster {
             again: BTreeSet::new(),
             starts: 0,
             stalled: None,
+            hanging: None,
             loses: |_, _, _| false,
             loses_comparisons: false,
             sent_bytes: None,
@@ -431,6 +434,17 @@ impl SmallCluster {
         config
     }
 
+    /// From now on a node's loads of rows wait.
+    pub(crate) fn hang_reads(&mut self, at: usize) {
+        self.hanging = Some((at, Vec::new()));
+    }
+
+    /// Ends the loads that wait, the last one first.
+    pub(crate) fn release_reads(&mut self) {
+        let (at, waiting) = self.hanging.take().expect("reads hang");
+        waiting.into_iter().rev().for_each(|loaded| self.feed(at, loaded));
+    }
+
     /// Gives a node an input, and delivers messages until there are none left.
     pub(crate) fn feed(&mut self, at: usize, input: Input) {
         let mut inputs = VecDeque::from([(at, input)]);
@@ -471,6 +485,14 @@ impl SmallCluster {
                         }
                         self.chunk_questions += usize::from(matches!(envelope.message, Message::ReadChunk { .. }));
                         (to, Input::Peer(node_at(at), envelope))
+                    }
+                    Effect::Load(token, _) => {
+                        let loaded = Input::Loaded(token, Ok(()));
+                        match &mut self.hanging {
+                            Some((node, waiting)) if *node == at => waiting.push(loaded),
+                            _ => inputs.push_back((at, loaded)),
+                        }
+                        continue;
                     }
                     Effect::Datagram(to, bytes) => (to, Input::Datagram(node_at(at), bytes)),
                     Effect::Answer(_, answer) => {

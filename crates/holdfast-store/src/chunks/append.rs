@@ -249,6 +249,8 @@ impl ChunkAppender {
             for (token, error) in refused {
                 self.completions.chunk_written(token, Err(error));
             }
+            // A chunk must not reach the disk before the batches that were written before it, such as its hint.
+            self.syncer.write_out(self.syncer.queue.last(), &self.rows);
             let mut group = Group::default();
             let done = jobs
                 .into_iter()

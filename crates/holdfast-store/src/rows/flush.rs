@@ -1,9 +1,10 @@
-//! Decides when memtables are flushed, and how long a writer waits for that.
+//! Decides when memtables are flushed, and how long writes wait for that.
 //!
 //! fjall flushes and merges on one thread. If that is behind, fjall makes writers wait; if it has
-//! ended, they wait for ever, because a waiting writer does not check it. The writer holds the lock
-//! of the node. So only this module rotates memtables, and never as many as make fjall block
-//! anybody. Writers wait here instead, where they learn if the thread has ended.
+//! ended, they wait for ever, because a waiting writer does not check it. So only this module rotates
+//! memtables, and never as many as make fjall block anybody. The thread that syncs waits here instead,
+//! where it learns if fjall's thread has ended. Writes are not answered meanwhile, and the core refuses
+//! more of them when too many wait.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -40,8 +41,8 @@ const JOURNALS_MAX: usize = if cfg!(test) { 2 } else { 8 };
 const NO_ROW: &[u8] = &[0xff; 3];
 
 impl RowStore {
-    /// Waits until the memtables of these keyspaces have room.
-    pub(super) fn wait_for_room(&self, touched: &[bool; KeyspaceId::COUNT]) -> Result<(), StoreFailure> {
+    /// Waits until all memtables have room.
+    pub(crate) fn wait_for_room(&self) -> Result<(), StoreFailure> {
         if !self.rotation_due.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -51,7 +52,7 @@ impl RowStore {
                 && tree.sealed_memtable_count() >= SEALED_COUNT_MAX
         };
         let begun = Instant::now();
-        while (0..KeyspaceId::COUNT).any(|place| touched[place] && is_crowded(place)) {
+        while (0..KeyspaceId::COUNT).any(is_crowded) {
             self.check_health()?;
             if begun.elapsed() > ROOM_WAIT_MAX {
                 let cause = format!("nothing was flushed for {} s", ROOM_WAIT_MAX.as_secs());
@@ -59,6 +60,7 @@ impl RowStore {
             }
             thread::sleep(LOOK_AGAIN);
         }
+        self.note_wait(begun);
         Ok(())
     }
 

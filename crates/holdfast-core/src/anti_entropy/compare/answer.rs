@@ -3,12 +3,15 @@
 
 use alloc::vec::Vec;
 
-use crate::bodies::compare::{shared_chunk_pieces, shared_chunks};
+use crate::bodies::compare::{
+    known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks, shared_chunk_pieces, shared_chunks,
+};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
+use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, SEGMENT_ROWS_MAX, together};
 use crate::types::ids::NodeId;
 use crate::types::place::after_key;
+use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
 /// Rows listed in one answer. A longer list is cut, and says where.
@@ -32,6 +35,55 @@ pub(crate) fn shared_pieces(
         ComparisonSubject::Rows(space) => step.fingerprints_mut().shared_row_pieces(peer, space, range),
         ComparisonSubject::Chunks => shared_chunk_pieces(step, peer, range),
     }
+}
+
+/// What [`shared_pieces`] reads.
+pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: ComparisonSubject, range: &KeyRange) -> Load {
+    match what {
+        ComparisonSubject::Rows(space) => step.fingerprints().load_for_pieces(space, range),
+        ComparisonSubject::Chunks => load_for_chunk_pieces(step, peer, range),
+    }
+}
+
+/// What [`shared_range`] reads.
+pub(crate) fn load_for_range(
+    step: &ReplicaStep<'_>,
+    peer: NodeId,
+    what: ComparisonSubject,
+    range: &KeyRange,
+    rows_max: usize,
+) -> Load {
+    match what {
+        ComparisonSubject::Rows(space) => step.fingerprints().load_for_shared_rows(peer, space, range, rows_max),
+        ComparisonSubject::Chunks => load_for_shared_chunks(step, peer, range),
+    }
+}
+
+/// What [`serve_compare`] reads. That is nothing if the fingerprints in memory are equal, as they usually are.
+pub(crate) fn load_for_answer(
+    step: &ReplicaStep<'_>,
+    peer: NodeId,
+    what: ComparisonSubject,
+    range: &KeyRange,
+    theirs: Fingerprint,
+) -> Load {
+    let known = match what {
+        ComparisonSubject::Rows(space) if !step.fingerprints().knows(space, range) => return Load::NONE,
+        ComparisonSubject::Rows(space) => step.fingerprints().known_shared(peer, space, range),
+        ComparisonSubject::Chunks => known_shared_chunks(step, peer, range),
+    };
+    let pieces = load_for_pieces(step, peer, what, range);
+    if known == Some(theirs) {
+        return pieces;
+    }
+    // A list, or the one segment that is cut into pieces.
+    pieces.and(load_for_range(
+        step,
+        peer,
+        what,
+        range,
+        ROWS_MAX.max(SEGMENT_ROWS_MAX as usize),
+    ))
 }
 
 /// The sum of [`shared_pieces`].

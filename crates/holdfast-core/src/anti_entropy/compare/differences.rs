@@ -20,6 +20,7 @@ use crate::types::ids::{ChunkId, Partition};
 use crate::types::place::{Place, after_key};
 use crate::types::planted::Planted;
 use crate::types::storage::Space;
+use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
 use crate::wire::operation::{Progress, RESEND_MS};
 
@@ -34,6 +35,19 @@ pub(super) enum Task {
     Repair(Place),
     PushMultipart(Space, Vec<u8>),
     PushChunk(Partition, ChunkId),
+}
+
+impl Task {
+    fn load(&self) -> Load {
+        match self {
+            Self::Repair(_) => Load::NONE,
+            Self::PushMultipart(Space::Parts, key) => {
+                Load::row(Space::Parts, key).and(Load::row(Space::Uploads, upload_key_of(key)))
+            }
+            Self::PushMultipart(space, key) => Load::row(*space, key),
+            Self::PushChunk(partition, id) => Load::chunk(*partition, *id),
+        }
+    }
 }
 
 /// Digests of this node's rows under some keys, read one by one because the range cannot be
@@ -174,8 +188,11 @@ impl CompareOp {
 
     /// Does the planned work, then compares the next range.
     pub(super) fn work(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let mut pushed = 0;
         while let Some(task) = self.tasks.pop_front() {
+            if let Some(suspended) = step.await_rows(task.load()) {
+                self.tasks.push_front(task);
+                return suspended;
+            }
             step.anti_entropy
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
@@ -192,8 +209,8 @@ impl CompareOp {
                 }
                 Task::PushMultipart(space, key) => {
                     self.push_multipart(step, space, key);
-                    pushed += 1;
-                    if pushed == MULTIPART_ROWS_AT_ONCE {
+                    self.pushed = (self.pushed + 1) % MULTIPART_ROWS_AT_ONCE;
+                    if self.pushed == 0 {
                         return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
                     }
                 }

@@ -16,7 +16,9 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::compare::answer::{in_groups, shared_fingerprint, shared_pieces, shared_range};
+use crate::anti_entropy::compare::answer::{
+    in_groups, load_for_pieces, load_for_range, shared_fingerprint, shared_pieces, shared_range,
+};
 use crate::anti_entropy::compare::differences::{Task, task_for_own};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::compare::may_share_chunks;
@@ -28,8 +30,9 @@ use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::{ReadError, Space};
+use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 
 /// Pause after a range that needs no question, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 1;
@@ -88,6 +91,8 @@ pub(crate) struct CompareOp {
     to_fetch: Vec<MultipartRange>,
     /// How many of these rows, counted from the end, are in the current request.
     fetch_count: usize,
+    /// Rows of uploads and parts that were sent since the last pause.
+    pushed: usize,
     attempts: u32,
     /// When the comparison began, in monotonic microseconds.
     begun_us: u64,
@@ -119,6 +124,7 @@ impl CompareOp {
             pushing: None,
             to_fetch: Vec::new(),
             fetch_count: 0,
+            pushed: 0,
             attempts: 0,
             begun_us: step.now().mono_us,
             missing: Some(BTreeSet::new()),
@@ -139,6 +145,10 @@ impl CompareOp {
         let Some((range, theirs)) = self.pending.pop() else {
             return self.next_partitions(step);
         };
+        if let Some(suspended) = step.await_rows(load_for_pieces(step.replica(), self.peer, what, &range)) {
+            self.pending.push((range, theirs));
+            return suspended;
+        }
         let partitions = step.layout().partition_count() as u64;
         step.anti_entropy
             .repair
@@ -217,6 +227,13 @@ impl CompareOp {
         let first = self.partition;
         let (mut count, last) = (0, partitions.min(first.saturating_add(PARTITIONS_PER_QUESTION)));
         let may_share = may_share_chunks(step.replica(), self.peer);
+        let load = step.chunks().load_for_sums(
+            (first..last).map(Partition).filter(&may_share),
+            CHUNKS_PER_QUESTION as usize,
+        );
+        if let Some(suspended) = step.await_rows(load) {
+            return suspended;
+        }
         while count < CHUNKS_PER_QUESTION && self.partition < last {
             if may_share(&Partition(self.partition)) {
                 count += step.chunks_mut().count(Partition(self.partition));
@@ -365,6 +382,36 @@ impl Operation<AntiEntropyLayer> for CompareOp {
 
     fn is_background(&self) -> bool {
         true
+    }
+
+    /// An answer that differs is compared with this node's rows, and fetched rows are merged with them.
+    fn load(&self, step: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        let (OperationEvent::Reply(_, message), Some(what), (range, _)) = (event, self.what(), &self.asked) else {
+            return Load::NONE;
+        };
+        let to = match message {
+            Message::CompareReply {
+                result: Ok(Comparison::Rows(rows)),
+                ..
+            } if rows.to > range.from => &rows.to,
+            Message::CompareReply {
+                result: Ok(Comparison::Rows(_)) | Err(Refusal::Damaged),
+                ..
+            } => &range.to,
+            Message::ReadMultipartReply { result: Ok(ranges), .. } => {
+                return ranges.iter().map(|(rows, _)| Load::multipart(rows)).collect();
+            }
+            _ => return Load::NONE,
+        };
+        // A longer range is split, unless it has grown since the question.
+        let rows_max = 2 * LISTED_ROWS_MAX as usize;
+        let listed = KeyRange::new(range.from.clone(), to.clone());
+        load_for_range(step.replica(), self.peer, what, &listed, rows_max).and(load_for_pieces(
+            step.replica(),
+            self.peer,
+            what,
+            range,
+        ))
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

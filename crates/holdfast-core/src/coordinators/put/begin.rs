@@ -23,7 +23,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::wire::fault::{unavailable_write, unchanged, unknown};
 use crate::wire::message::{MultipartRow, RecordCopy};
-use crate::wire::request::{Put, PutValue, WriteFault};
+use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
 /// A write that no coordinator has looked at yet.
 pub(crate) struct IncomingPut {
@@ -43,7 +43,31 @@ pub(crate) struct IncomingPut {
 }
 
 impl IncomingPut {
-    fn refuse(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) -> NotBegun {
+    /// The write in a request. `None`: the request is no put.
+    pub(crate) fn of(origin: Origin, request: ClientRequest, content_ms: u64) -> Option<Self> {
+        let Request::Put(put) = request.what else { return None };
+        Some(Self {
+            origin,
+            request: request.request,
+            deadline_ms: request.deadline_ms,
+            content_ms,
+            put,
+            multipart: Vec::new(),
+            may_have_begun: false,
+            granted_up_to: origin.granted_up_to(),
+        })
+    }
+
+    /// Undoes [`Self::of`].
+    pub(crate) fn into_request(self) -> ClientRequest {
+        ClientRequest {
+            request: self.request,
+            deadline_ms: self.deadline_ms,
+            what: Request::Put(self.put),
+        }
+    }
+
+    pub(super) fn refuse(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) -> NotBegun {
         let answer = if self.may_have_begun {
             unknown(fault)
         } else {

@@ -10,6 +10,7 @@
 pub(crate) mod answer;
 pub(crate) mod ask;
 pub(crate) mod begin;
+pub(crate) mod load;
 pub(crate) mod retry;
 pub(crate) mod second_pass;
 
@@ -36,8 +37,9 @@ use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, unknown, write_fault};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, MultipartRow, OpId, RecordCopy, Refusal, WriteReceipt};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::request::WriteFault;
 
 pub(crate) use crate::coordinators::put::begin::{IncomingPut, NotBegun};
@@ -346,6 +348,26 @@ impl Operation<CoordinatorLayer> for PutOp {
     fn straggling_bytes(&self) -> Option<usize> {
         let bodies = self.copy.bodies.iter().map(|(_, body)| body.len());
         self.is_answered().then(|| bodies.sum())
+    }
+
+    /// The key is read again for a second pass, for a hint that is owed to more homes, and in a new layout.
+    fn load(&self, _: &CoordinatorStep<'_>, event: &OperationEvent) -> Load {
+        let has_seen_more = match event {
+            OperationEvent::Start => return Load::NONE,
+            OperationEvent::LayoutChanged => true,
+            OperationEvent::Reply(
+                _,
+                Message::WriteReply {
+                    result: Ok(receipt), ..
+                },
+            ) => receipt.beyond.is_some(),
+            _ => false,
+        };
+        let may_write = has_seen_more || self.pass.beyond.is_some();
+        if self.role == Role::Home && (self.is_answered() || !may_write) {
+            return Load::NONE;
+        }
+        Load::key(&self.place, KeyRows::ALL).and(Load::multipart(&self.request.multipart))
     }
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

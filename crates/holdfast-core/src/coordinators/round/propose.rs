@@ -21,6 +21,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::random::SeededRandom;
 use crate::wire::fault::{timed_out_write, unchanged, write_fault};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, RecordCopy, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{WantedBodies, WriteFault};
@@ -32,6 +33,8 @@ const BATCH_MAX: usize = 64;
 const INHERITED_MAX: usize = 2 * BATCH_MAX;
 /// The longest pause after a higher ballot was met, in microseconds.
 const BACKOFF_US_MAX: u64 = 1_000_000;
+/// How long a round waits for this node's copy, in microseconds.
+const LOAD_WAIT_US: u64 = 200_000;
 /// The pause after homes have refused, in milliseconds.
 const REFUSED_PAUSE_MS: u64 = 200;
 /// Pauses before such a refusal is told. They outlast a home's wait after its start (rule S1).
@@ -60,6 +63,10 @@ pub(super) struct ProposeOp {
     outbid: u32,
     /// Rounds in a row that too many homes refused.
     refused: u32,
+    /// The first round is run even without a write, to finish a proposal.
+    has_prepared: bool,
+    /// The present pause waits for the rows of the key.
+    is_loading: bool,
 }
 
 impl ProposeOp {
@@ -80,6 +87,8 @@ impl ProposeOp {
             wake_us: 0,
             outbid: 0,
             refused: 0,
+            has_prepared: false,
+            is_loading: false,
         }
     }
 
@@ -137,7 +146,7 @@ impl ProposeOp {
         if self.outbid > 0 {
             self.yield_to_better_proposer(step);
         }
-        if self.batch.iter().any(Option::is_some) || !self.queue(step).is_empty() {
+        if !self.has_prepared || self.batch.iter().any(Option::is_some) || !self.queue(step).is_empty() {
             return self.prepare(step);
         }
         step.coordinators.rounds.queues.remove(&self.place);
@@ -160,6 +169,20 @@ impl ProposeOp {
     }
 
     fn prepare(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        let rows = KeyRows {
+            bodies: WantedBodies::All,
+            ..KeyRows::ROUNDS
+        };
+        let load = Load::key(&self.place, rows);
+        let is_loaded = step.take_loaded(&load);
+        // A round can do without this node's copy, so it waits for that once, and not for long.
+        if !core::mem::take(&mut self.is_loading) && !is_loaded && !step.is_disk_stalled() {
+            let paused = self.pause(step, LOAD_WAIT_US);
+            step.load_for(self.id, load);
+            self.is_loading = true;
+            return paused;
+        }
+        self.has_prepared = true;
         self.tally = step.voters(&self.place, self.n);
         if self.has_older_home(step) {
             self.fail(step, |_| Some(WriteFault::NeedsUpgrade));
@@ -174,7 +197,7 @@ impl ProposeOp {
         let taken = queue.len().min(BATCH_MAX - self.batch.len());
         self.batch.extend(queue.drain(..taken).map(Some));
 
-        let (own, known) = self.read_own(step).unzip();
+        let (own, known) = is_loaded.then(|| self.read_own(step)).flatten().unzip();
         self.own = own.unwrap_or_default();
         self.promises.clear();
         self.content_ms = step.now().wall_ms;
@@ -182,7 +205,11 @@ impl ProposeOp {
             round: RoundId {
                 place: self.place.clone(),
                 n: self.n,
-                ballot: step.new_ballot(&self.place),
+                ballot: if is_loaded {
+                    step.new_ballot(&self.place)
+                } else {
+                    step.ballot_above(Ballot::default())
+                },
             },
             known,
             requests: self

@@ -12,10 +12,12 @@ use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::acceptor::AwaitedRound;
 use crate::replica::parts::Parts;
+use crate::replica::serve::loads::load_for_request;
 use crate::replica::serve::serve;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::quorum::{QuorumState, Vote};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Envelope, Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, ClientRequest, ReadFault, Request};
@@ -130,6 +132,10 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        let states = self.rounds.iter().map(|round| Load::key(&round.place, KeyRows::ROUNDS));
+        if let Some(suspended) = step.await_rows(states.collect()) {
+            return suspended;
+        }
         self.rounds.retain(|round| !step.acceptor().is_finished(round));
         let fault = self.rounds.first().and_then(|round| self.fault(step, round));
         if fault.is_none() && !self.rounds.is_empty() && !self.is_left_to_others(step) {
@@ -142,6 +148,11 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
                     .after_us((waited_us / 4).max(POLL_US_MIN))
                     .min(self.deadline_us),
             );
+        }
+        if let (Some(WaitingRead::Member(from, envelope)), None) = (&self.read, &fault)
+            && let Some(suspended) = step.await_rows(load_for_request(step.replica(), *from, &envelope.message))
+        {
+            return suspended;
         }
         match (self.read.take(), fault) {
             (Some(WaitingRead::Own(origin, _)), Some(fault)) => origin.answer(step, Answer::ReadFailed(fault)),

@@ -13,6 +13,8 @@ use crate::replica::step::Step;
 use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
+use crate::types::storage::Space;
+use crate::wire::load::Load;
 use crate::wire::operation::Progress;
 use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WriteFault};
 
@@ -96,6 +98,9 @@ impl UploadOp {
     pub(super) fn recheck_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.anti_entropy_mut().is_being_repaired(&self.place) {
             return Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us));
+        }
+        if let Some(suspended) = step.await_rows(Load::row(Space::Rows, &self.place.row_key())) {
+            return suspended;
         }
         let request = RequestId(self.upload.0);
         let own = step.rows().read_copy(&self.place);

@@ -18,7 +18,6 @@ use crate::origin::Origin;
 use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::{merge_values, range_of, upload_row};
-use crate::replica::serve::write::serve_write_multipart;
 use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
 use crate::types::condition::WriteCondition;
@@ -192,7 +191,7 @@ impl UploadOp {
         }
     }
 
-    fn message_for_others(&self) -> Message {
+    fn question(&self) -> Message {
         if self.writing.is_empty() {
             let ranges = self.ranges();
             return Message::ReadMultipart {
@@ -227,30 +226,14 @@ impl UploadOp {
         core::iter::once(range_of(Space::Uploads, key)).chain(parts).collect()
     }
 
-    /// Asks every home that is up. This node answers itself without a message.
+    /// Asks every home that is up, this node included.
     fn ask_all(&mut self, step: &mut CoordinatorStep<'_>) {
-        let me = step.me();
         for home in self.tally.homes().collect::<Vec<_>>() {
-            if !step.is_up(home) {
-                self.tally.set(home, Vote::Down);
-                continue;
-            }
-            self.tally.set(home, Vote::Asked);
-            if home != me {
-                step.send(home, self.message_for_others(), self.about());
-            } else if step.disk().abstains() {
-                self.refuse(home, Refusal::Abstains);
-            } else if self.writing.is_empty() {
-                match step.rows().read_multipart(&self.ranges(), PARTS_MAX) {
-                    Ok(ranges) => self.add_read(home, ranges),
-                    Err(refusal) => self.refuse(home, refusal),
-                }
+            if step.is_up(home) {
+                self.tally.set(home, Vote::Asked);
+                step.send(home, self.question(), self.about());
             } else {
-                let check_open = matches!(self.goal, Goal::PutPart(_));
-                match serve_write_multipart(step.replica_mut(), &self.writing, check_open, self.settings.version) {
-                    Ok(seq) => step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id)),
-                    Err(refusal) => self.refuse(home, refusal),
-                }
+                self.tally.set(home, Vote::Down);
             }
         }
     }
@@ -492,11 +475,6 @@ impl Operation<CoordinatorLayer> for UploadOp {
         self.judge(step)
     }
 
-    fn own_synced(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.tally.set(step.me(), Vote::Yes);
-        self.judge(step)
-    }
-
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.deadline_us {
             if self.answered {
@@ -511,10 +489,8 @@ impl Operation<CoordinatorLayer> for UploadOp {
         if !self.answered {
             self.origin.request_lease(step, self.id, lease_tick_max(step));
         }
-        let me = step.me();
-        let asked: Vec<NodeId> = self.tally.with(Vote::Asked).filter(|home| *home != me).collect();
-        for home in asked {
-            step.send(home, self.message_for_others(), self.about());
+        for home in self.tally.asked() {
+            step.send(home, self.question(), self.about());
         }
         self.judge(step)
     }

@@ -10,13 +10,14 @@ use crate::gc::GcStep;
 use crate::gc::collect::gate::Gate;
 use crate::gc::requests::GcRequests;
 use crate::replica::parts::Parts;
-use crate::replica::serve::tombstones::{is_ahead_of_time, read_tombstone};
+use crate::replica::serve::tombstones::{is_ahead_of_time, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::ManifestPart;
 use crate::types::garbage::{ChunkRange, GcRequest, Tombstone, TombstoneKind};
 use crate::types::ids::{NodeId, PartId};
 use crate::types::place::{Place, first_u64};
 use crate::types::planted::Planted;
+use crate::wire::load::Load;
 
 /// A note of garbage, with those of its parts that can go.
 pub(super) struct Candidate {
@@ -93,6 +94,14 @@ impl GarbageBatch {
 
     pub(super) const fn size(&self) -> usize {
         self.size
+    }
+
+    /// What [`Self::read_tombstones`] reads.
+    pub(super) fn load(&self) -> Load {
+        self.candidates
+            .iter()
+            .map(|one| load_for_tombstone(&one.key, &one.place))
+            .collect()
     }
 
     /// Reads the record or the upload of each note that has no parts.

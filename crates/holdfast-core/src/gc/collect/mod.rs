@@ -35,14 +35,16 @@ use crate::gc::collect::due::{DueTimes, homes_of_garbage};
 use crate::gc::collect::gate::{Gate, check_clock};
 use crate::gc::requests::{Blocked, GcRequests};
 use crate::gc::{GcLayer, GcStep};
+use crate::replica::garbage::index::load_for_notes;
 use crate::replica::parts::Parts;
 use crate::replica::scan_skipping_corruption::{END, next_partition};
-use crate::replica::serve::garbage::forget_garbage;
+use crate::replica::serve::garbage::{forget_garbage, load_for_forgetting};
 use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
+use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 
@@ -129,6 +131,19 @@ impl CollectOp {
 
     /// Does the work of a stage that reads rows or waits for a time.
     fn work(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        let load = match &self.stage {
+            Stage::Count => step.garbage().index().load_for_count(),
+            Stage::Scan => self
+                .cursor
+                .as_ref()
+                .map_or(Load::NONE, |from| load_for_notes(from, &self.end)),
+            Stage::ReadTombstones => self.batch.load(),
+            Stage::Dismiss(keys) => load_for_forgetting(keys),
+            _ => Load::NONE,
+        };
+        if let Some(suspended) = step.await_rows(load) {
+            return Ok(suspended);
+        }
         match &self.stage {
             Stage::Count => {
                 step.garbage_mut().count_more();

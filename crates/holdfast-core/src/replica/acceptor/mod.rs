@@ -30,6 +30,7 @@ use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
+use crate::wire::load::Load;
 use crate::wire::message::OpId;
 use crate::wire::round_message::{AcceptorCopy, Proposal};
 
@@ -264,6 +265,11 @@ impl Acceptor<'_> {
         if now.mono_us < scrub.0 {
             return;
         }
+        let load = Load::range(Space::Registers, &scrub.1, &END, SCRUBBED_AT_ONCE);
+        if !self.has_loaded_due_work(load) {
+            return;
+        }
+        let scrub = self.state.scrub.get_or_insert_default();
         let (_, from) = core::mem::replace(scrub, next_scrub);
         let (mut rows, mut damaged) = (0, Vec::new());
         // What a failing disk hides from this scrub is left for the next one.
@@ -296,12 +302,18 @@ impl Acceptor<'_> {
         if self.state.unfinished.is_empty() || now.mono_us < self.state.check_us {
             return Vec::new();
         }
+        // The time of the check stays the same while the rows are loaded, and so do the keys.
+        let check_us = self.state.check_us;
+        let is_overdue = |round: &Unfinished| !abstains && round.due_us <= check_us;
+        let overdue = self.state.unfinished.iter().filter(|(_, round)| is_overdue(round));
+        let states = overdue
+            .take(FINISHED_AT_ONCE)
+            .map(|(place, _)| Load::row(Space::Registers, &place.row_key()));
+        if !self.has_loaded_due_work(states.collect()) {
+            return Vec::new();
+        }
         self.state.check_us = now.after_ms(FINISH_AFTER_MS / 10);
-        let overdue = self
-            .state
-            .unfinished
-            .iter_mut()
-            .filter(|(_, round)| !abstains && round.due_us <= now.mono_us);
+        let overdue = self.state.unfinished.iter_mut().filter(|(_, round)| is_overdue(round));
         let mut places = Vec::new();
         for (place, round) in overdue.take(FINISHED_AT_ONCE) {
             round.due_us = now.after_ms(FINISH_AFTER_MS);

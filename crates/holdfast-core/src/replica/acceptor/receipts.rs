@@ -14,6 +14,7 @@ use crate::types::place::Place;
 use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::format::round::ReceiptRow;
 use crate::wire::format::rows::{decode, encode};
+use crate::wire::load::Load;
 
 /// A receipt is kept at least this long, in milliseconds, and about twice as long at most. No SDK retries
 /// for longer.
@@ -41,7 +42,7 @@ impl ReceiptExpiry {
     }
 }
 
-fn receipt_key(place: &Place, request: RequestId) -> Vec<u8> {
+pub(super) fn receipt_key(place: &Place, request: RequestId) -> Vec<u8> {
     let mut key = place.row_key();
     key.extend_from_slice(&request.0.to_be_bytes());
     key
@@ -74,6 +75,11 @@ impl Acceptor<'_> {
         if now.mono_us < *expiry.next_us.get_or_insert(now.after_ms(RECEIPT_LIFE_MS)) {
             return;
         }
+        let load = Load::range(Space::Receipts, &expiry.from, &END, ROWS_AT_ONCE);
+        if !self.has_loaded_due_work(load) {
+            return;
+        }
+        let expiry = &mut self.state.receipt_expiry;
         let (from, mut batch, mut rows) = (core::mem::take(&mut expiry.from), Batch::default(), 0);
         // What a failing disk hides from this walk is left for the next one.
         let _ = scan_skipping_corruption(self.rows.io().storage, Space::Receipts, &from, &END, &mut |key, row| {

@@ -11,6 +11,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::replica::ReplicaLayer;
@@ -25,8 +26,9 @@ use crate::types::paxos::round_tick;
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::round_message::{AcceptorCopy, AcceptorCursor, AcceptorPage, RoundReply, RoundRequest};
 
 /// The most rows that are scanned for one page. With the longest keys and receipts they fit a message.
@@ -204,6 +206,19 @@ impl Operation<ReplicaLayer> for RejoinOp {
         self.id
     }
 
+    fn load(&self, _: &ReplicaStep<'_>, event: &OperationEvent) -> Load {
+        match event {
+            OperationEvent::Reply(
+                _,
+                Message::RoundReply {
+                    result: Ok(RoundReply::Page(page)),
+                    ..
+                },
+            ) => page.load(),
+            _ => Load::NONE,
+        }
+    }
+
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         self.timer(step)
     }
@@ -238,6 +253,37 @@ impl Operation<ReplicaLayer> for RejoinOp {
 
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {
         self.timer(step)
+    }
+}
+
+impl AcceptorCursor {
+    /// The rows among which the next page lies.
+    fn range(&self) -> (Space, Vec<u8>, Vec<u8>) {
+        let first = self.only.as_ref().map(Place::row_key);
+        let to = first.clone().map_or_else(|| END.to_vec(), after_prefix);
+        let from = self.from.clone().clamp(first.unwrap_or_default(), to.clone());
+        let space = if self.is_at_receipts {
+            Space::Receipts
+        } else {
+            Space::Registers
+        };
+        (space, from, to)
+    }
+
+    /// What the next page reads.
+    pub(super) fn load(&self) -> Load {
+        let (space, from, to) = self.range();
+        Load::keys_in(space, &from, &to, PAGE_ROWS_MAX, KeyRows::ROUNDS)
+    }
+}
+
+impl AcceptorPage {
+    /// What a merge of this page reads.
+    pub(crate) fn load(&self) -> Load {
+        self.states
+            .iter()
+            .map(|(place, _)| Load::key(place, KeyRows::ROUNDS))
+            .collect()
     }
 }
 
@@ -325,14 +371,7 @@ impl Acceptor<'_> {
 
     /// The next acceptor states or receipts of keys of which a member is a home.
     pub(super) fn read_page(&self, member: NodeId, cursor: &AcceptorCursor) -> Result<AcceptorPage, Refusal> {
-        let first = cursor.only.as_ref().map(Place::row_key);
-        let to = first.clone().map_or_else(|| END.to_vec(), after_prefix);
-        let from = cursor.from.clone().clamp(first.unwrap_or_default(), to.clone());
-        let space = if cursor.is_at_receipts {
-            Space::Receipts
-        } else {
-            Space::Registers
-        };
+        let (space, from, to) = cursor.range();
         let receipts = AcceptorCursor {
             only: cursor.only.clone(),
             is_at_receipts: true,

@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 
 use crate::replica::acceptor::Acceptor;
+use crate::replica::acceptor::receipts::receipt_key;
 use crate::replica::acceptor::rejoin::RejoinOp;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
@@ -15,6 +16,7 @@ use crate::types::paxos::round_tick;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, Space, WriteSeq};
+use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 use crate::wire::round_message::{PrepareReply, Proposal, RoundId, RoundReply, RoundRequest};
@@ -22,12 +24,40 @@ use crate::wire::round_message::{PrepareReply, Proposal, RoundId, RoundReply, Ro
 /// A reply, and the batch that must be synced before it leaves.
 type Voted = Result<(RoundReply, WriteSeq), Refusal>;
 
-impl Acceptor<'_> {
-    /// Asks a home. This node answers itself without the network.
-    pub(crate) fn ask_home(&mut self, home: NodeId, op: OpId, ask: &RoundRequest, about: About) {
-        if home == self.me() {
-            return self.serve_round(home, op, ask, about.settings_version);
+impl RoundRequest {
+    /// What a home reads in order to answer.
+    pub(in crate::replica) fn load(&self) -> Load {
+        match self {
+            Self::Prepare {
+                round, known, requests, ..
+            } => {
+                let rows = KeyRows {
+                    bodies: WantedBodies::All,
+                    unless_digest: *known,
+                    ..KeyRows::ROUNDS
+                };
+                let receipt = |request: &RequestId| Load::row(Space::Receipts, &receipt_key(&round.place, *request));
+                requests
+                    .iter()
+                    .map(receipt)
+                    .fold(Load::key(&round.place, rows), Load::and)
+            }
+            Self::Accept(round, _) => Load::row(Space::Registers, &round.place.row_key()),
+            Self::Commit(round, proposal) => {
+                let rows = KeyRows {
+                    change: KeyChange::Any,
+                    ..KeyRows::ROUNDS
+                };
+                Load::key(&round.place, rows).and(Load::multipart(&proposal.uploads))
+            }
+            Self::Copy(cursor) => cursor.load(),
         }
+    }
+}
+
+impl Acceptor<'_> {
+    /// Asks a home, which may be this node.
+    pub(crate) fn ask_home(&mut self, home: NodeId, op: OpId, ask: &RoundRequest, about: About) {
         self.send(
             home,
             Message::Round {

@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::layout::N_ALL;
+use crate::layout::{Layout, N_ALL};
 use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
@@ -112,8 +112,15 @@ impl Buckets<'_> {
 
     /// The N of a bucket. `None`: this node has not heard of the bucket yet.
     pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
-        let is_known = id == SYSTEM_BUCKET || self.registry().bucket_by_id(id).is_some() || self.registry().is_past(id);
-        is_known.then(|| self.copies_of(id))
+        known_n(self.registry(), id)
+    }
+
+    /// The present layout and registry, for a load that decides which rows to skip.
+    pub(crate) fn homes(&self) -> BucketHomes {
+        BucketHomes {
+            layout: self.config().layout.clone(),
+            registry: self.state.registry.clone(),
+        }
     }
 
     /// Whether a node is a home of a key, as far as this node knows the bucket.
@@ -155,10 +162,38 @@ impl Buckets<'_> {
 
     /// The N of a bucket's row. Homes are looked up by [`Self::copies_of`].
     pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
-        if bucket == SYSTEM_BUCKET {
-            return N_ALL;
-        }
-        let known = self.registry().bucket_by_id(bucket);
-        known.map_or(N_DEFAULT, |bucket| bucket.settings.n)
+        n_of(self.registry(), bucket)
     }
+}
+
+/// What tells the homes of a bucket's keys without the node.
+pub(crate) struct BucketHomes {
+    pub(crate) layout: Arc<Layout>,
+    registry: Arc<Registry>,
+}
+
+impl BucketHomes {
+    /// See [`Buckets::known_n`].
+    pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
+        known_n(&self.registry, id)
+    }
+
+    /// See [`Buckets::copies_of`].
+    pub(crate) fn copies_of(&self, id: BucketId) -> Copies {
+        Copies::of(id, n_of(&self.registry, id))
+    }
+}
+
+fn known_n(registry: &Registry, id: BucketId) -> Option<Copies> {
+    let is_known = id == SYSTEM_BUCKET || registry.bucket_by_id(id).is_some() || registry.is_past(id);
+    is_known.then(|| Copies::of(id, n_of(registry, id)))
+}
+
+fn n_of(registry: &Registry, bucket: BucketId) -> u8 {
+    if bucket == SYSTEM_BUCKET {
+        return N_ALL;
+    }
+    registry
+        .bucket_by_id(bucket)
+        .map_or(N_DEFAULT, |bucket| bucket.settings.n)
 }

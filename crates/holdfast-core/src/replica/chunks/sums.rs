@@ -11,12 +11,37 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{BucketId, Partition};
 use crate::types::storage::ReadError;
+use crate::wire::load::{Load, RowLoader};
 use crate::wire::message::Refusal;
 
 /// Chunk headers read from the store at a time.
 pub(crate) const HEADERS_AT_ONCE: usize = 256;
 
+/// Loads the headers of a partition's chunks in a range, as this module reads them. Returns how many were read.
+pub(in crate::replica) fn load_headers(loader: &mut dyn RowLoader, partition: Partition, range: &KeyRange) -> usize {
+    let (mut after, mut count) = (last_chunk_before(partition, &range.from), 0);
+    loop {
+        let headers = loader.chunks(partition, after, HEADERS_AT_ONCE);
+        (after, count) = (headers.last().map(|last| last.id), count + headers.len());
+        let is_within = after.is_some_and(|last| range.to.is_empty() || chunk_key(partition, last) < range.to);
+        if headers.len() < HEADERS_AT_ONCE || !is_within {
+            return count;
+        }
+    }
+}
+
 impl Chunks<'_> {
+    /// What [`Self::sums`] reads for the first of these partitions, until they hold `count_max` chunks.
+    pub(crate) fn load_for_sums(&self, partitions: impl Iterator<Item = Partition>, count_max: usize) -> Load {
+        let unknown = partitions.filter(|of| !self.state.sums.contains_key(of));
+        Load::chunks(unknown.map(|of| (of, KeyRange::default())).collect(), count_max)
+    }
+
+    /// The fingerprints of a partition's chunks, if they need not be read.
+    pub(crate) fn known_sums(&self, partition: Partition) -> Option<&[(BucketId, Fingerprint)]> {
+        self.state.sums.get(&partition).map(|sums| &**sums)
+    }
+
     /// How many chunks a partition has, if their headers can be read.
     pub(crate) fn count(&mut self, partition: Partition) -> u64 {
         let by_bucket = self.sums(partition);

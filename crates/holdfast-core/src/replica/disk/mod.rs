@@ -32,7 +32,6 @@ use crate::replica::step::{About, Step};
 use crate::types::announcement::Announcement;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
-use crate::wire::effect::Effect;
 use crate::wire::message::{Envelope, Message};
 
 /// What a node remembers of its disk between two inputs.
@@ -197,11 +196,7 @@ impl Disk<'_> {
 
     /// Sends a reply that has waited for the disk.
     pub(crate) fn release_reply(&mut self, to: NodeId, envelope: Envelope) {
-        if to == self.me() {
-            self.io_mut().own_replies.push(envelope.message);
-        } else {
-            self.emit(Effect::Send(to, envelope));
-        }
+        self.io_mut().post(to, envelope);
     }
 
     /// Notes that everything up to `seq` is on disk, and returns what waited for it.

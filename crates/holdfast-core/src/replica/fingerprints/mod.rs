@@ -22,6 +22,7 @@ use crate::types::place::{after_key, after_prefix, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::record::{bytes_digest, decode_row, row_digest};
+use crate::wire::load::Load;
 
 /// The keyspaces whose rows homes have in common.
 pub(crate) const COMPARED_SPACES: [Space; 3] = [Space::Rows, Space::Uploads, Space::Parts];
@@ -76,6 +77,11 @@ impl FingerprintIndex {
 /// has a number as high as this.
 pub(crate) fn end_of_scan(range: &KeyRange) -> &[u8] {
     if range.to.is_empty() { &[0xff; 64] } else { &range.to }
+}
+
+/// All rows of a range.
+pub(crate) fn load_whole(space: Space, range: &KeyRange) -> Load {
+    Load::range(space, &range.from, end_of_scan(range), usize::MAX)
 }
 
 /// Where a scan resumes after damage: at the next partition.
@@ -151,6 +157,29 @@ impl Fingerprints<'_> {
                 Err(_) => segments.mark_damaged(key),
             }
         }
+    }
+
+    /// What [`Self::read_next_segments`] reads.
+    pub(crate) fn load_for_next_segments(&self, space: Space) -> Load {
+        let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
+            return Load::NONE;
+        };
+        Load::scan(move |loader| {
+            let (to, mut bucket, mut rows, mut rows_of_segment) = (after_partition_of(&from), None, 0, 0);
+            loader.scan(space, &from, end_of_scan(&KeyRange::default()), &mut |key, _| {
+                let is_other_bucket = bucket
+                    .replace(bucket_of_row(key))
+                    .is_some_and(|last| last != bucket_of_row(key));
+                if is_other_bucket || rows_of_segment == SEGMENT_ROWS {
+                    if rows >= SEGMENT_ROWS || *key >= *to {
+                        return Visit::Stop;
+                    }
+                    rows_of_segment = 0;
+                }
+                (rows, rows_of_segment) = (rows + 1, rows_of_segment + 1);
+                Visit::Next
+            });
+        })
     }
 
     /// Reads the next rows of a keyspace that were not read in this run. Returns whether it reached
@@ -258,8 +287,10 @@ impl Fingerprints<'_> {
     /// Cuts a segment that has grown too large, if there is one.
     pub(crate) fn cut_grown(&mut self) {
         for space in COMPARED_SPACES {
-            let grown = self.state.of(space).and_then(Segments::take_grown);
-            if let Some(segment) = grown {
+            if let Some(segment) = self.state.of(space).and_then(Segments::first_grown)
+                && self.has_loaded_due_work(load_whole(space, &segment))
+            {
+                self.state.of(space).map(Segments::take_grown);
                 let _ = self.read_again(space, &segment);
             }
         }

@@ -2,12 +2,13 @@
 
 use alloc::vec::Vec;
 
-use crate::replica::fingerprints::Fingerprints;
+use crate::replica::fingerprints::{Fingerprints, end_of_scan, load_whole};
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{BUCKET_PREFIX_BYTES, after_key, after_prefix, bucket_of_row};
 use crate::types::storage::{Space, Visit};
+use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
 impl Fingerprints<'_> {
@@ -15,6 +16,61 @@ impl Fingerprints<'_> {
     fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
         self.layout()
             .are_both_old_homes([self.me(), peer], partition, self.buckets().copies_of(bucket))
+    }
+
+    /// Whether a range has been read since the start.
+    pub(crate) fn knows(&self, space: Space, range: &KeyRange) -> bool {
+        self.state.segments(space).is_some_and(|segments| segments.knows(range))
+    }
+
+    /// What [`Self::shared_row_pieces`] reads: the parts of segments at the two ends of the range.
+    pub(crate) fn load_for_pieces(&self, space: Space, range: &KeyRange) -> Load {
+        let Some(segments) = self.state.segments(space).filter(|segments| segments.knows(range)) else {
+            return Load::NONE;
+        };
+        let partial = segments.pieces(range).filter(|piece| piece.whole.is_none());
+        partial.map(|piece| load_whole(space, &piece.range)).collect()
+    }
+
+    /// The fingerprint of what this node and `peer` should both hold in a range, if no row must be read for it.
+    pub(crate) fn known_shared(&self, peer: NodeId, space: Space, range: &KeyRange) -> Option<Fingerprint> {
+        let mut sum = Fingerprint::default();
+        let mut shared: Option<((Partition, BucketId), bool)> = None;
+        for piece in self.state.segments(space)?.pieces(range) {
+            let Some(of) = bucket_of_row(&piece.range.from) else {
+                continue;
+            };
+            if shared.is_none_or(|(last, _)| last != of) {
+                shared = Some((of, self.both_hold(peer, of.0, of.1)));
+            }
+            if shared.is_some_and(|(_, both_hold)| both_hold) {
+                sum.add(piece.whole?);
+            }
+        }
+        Some(sum)
+    }
+
+    /// What [`Self::shared_rows`] reads.
+    pub(crate) fn load_for_shared_rows(&self, peer: NodeId, space: Space, range: &KeyRange, rows_max: usize) -> Load {
+        let (homes, both, range) = (self.buckets().homes(), [self.me(), peer], range.clone());
+        Load::scan(move |loader| {
+            let mut rows = 0;
+            loader.scan(
+                space,
+                &range.from,
+                end_of_scan(&range),
+                &mut |key, _| match bucket_of_row(key) {
+                    _ if rows >= rows_max => Visit::Stop,
+                    Some((partition, id)) if !homes.layout.are_both_old_homes(both, partition, homes.copies_of(id)) => {
+                        Visit::SeekTo(after_prefix(key[..BUCKET_PREFIX_BYTES].to_vec()))
+                    }
+                    _ => {
+                        rows += 1;
+                        Visit::Next
+                    }
+                },
+            );
+        })
     }
 
     pub(crate) fn shared_row_pieces(

@@ -7,6 +7,7 @@ use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_co
 use crate::types::garbage::{GarbageBody, GarbageStats};
 use crate::types::storage::{Space, Storage};
 use crate::wire::format::garbage::decode_garbage;
+use crate::wire::load::Load;
 
 /// The most notes that one step reads.
 const PAGE_ROWS: usize = 256;
@@ -47,6 +48,11 @@ pub(super) fn read_page(
     next
 }
 
+/// What [`read_page`] reads.
+pub(crate) fn load_for_notes(from: &[u8], to: &[u8]) -> Load {
+    Load::range(Space::Dead, from, to, PAGE_ROWS)
+}
+
 /// How much garbage this node has noted, as on disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GarbageIndex {
@@ -69,6 +75,13 @@ impl GarbageIndex {
         };
         (0..PAGES_AT_START).for_each(|_| index.count_more(storage));
         index
+    }
+
+    /// What [`Self::count_more`] reads.
+    pub(crate) fn load_for_count(&self) -> Load {
+        self.uncounted_from
+            .as_ref()
+            .map_or(Load::NONE, |from| load_for_notes(from, &END))
     }
 
     pub(super) fn count_more(&mut self, storage: &dyn Storage) {

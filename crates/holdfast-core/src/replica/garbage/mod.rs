@@ -15,7 +15,7 @@ use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corrupt
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Manifest, ManifestPart};
 use crate::types::garbage::{GarbageBody, PART_OF_OBJECT};
-use crate::types::ids::{PartId, UploadId};
+use crate::types::ids::{Dot, PartId, UploadId};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -31,7 +31,7 @@ const PAGE_PARTS: usize = 256;
 const LEFT_BY_SIBLING: u8 = 1;
 
 /// The garbage is the parts of a closed upload.
-const LEFT_BY_UPLOAD: u8 = 2;
+pub(super) const LEFT_BY_UPLOAD: u8 = 2;
 
 /// The garbage is a body that never became a sibling.
 const ABANDONED: u8 = 3;
@@ -53,6 +53,16 @@ pub(crate) fn garbage_key(place: &Place, left_by: u8, what: &[u8]) -> Vec<u8> {
     key.push(left_by);
     key.extend_from_slice(what);
     key
+}
+
+/// The key of the garbage row of a part that never became a sibling.
+pub(crate) fn abandoned_key(place: &Place, part: PartId) -> Vec<u8> {
+    garbage_key(place, ABANDONED, &part.0.to_be_bytes())
+}
+
+/// The key of the garbage row that a sibling leaves when it is dropped.
+pub(super) fn dropped_sibling_key(place: &Place, dot: Dot) -> Vec<u8> {
+    garbage_key(place, LEFT_BY_SIBLING, &place.body_key(dot)[place.row_key().len()..])
 }
 
 /// Writes, lists and removes the notes of garbage.
@@ -110,7 +120,7 @@ impl Garbage<'_> {
                     parts: alloc::vec![part],
                 },
             };
-            let key = garbage_key(&place, ABANDONED, &id.0.to_be_bytes());
+            let key = abandoned_key(&place, id);
             let known = self.io().storage.get(Space::Dead, &key).ok().flatten();
             match known.and_then(|row| decode_garbage(row).ok()) {
                 // An earlier sweep found fewer chunks of this part.
@@ -134,9 +144,7 @@ impl Garbage<'_> {
             let Some(manifest) = row.ok().flatten() else { continue };
             let row = garbage_row(self.now().wall_ms, &manifest);
             if let Ok(body) = decode_garbage(&row) {
-                let body_key = place.body_key(sibling.dot);
-                let dot = &body_key[place.row_key().len()..];
-                self.put_note(garbage_key(place, LEFT_BY_SIBLING, dot), &body, batch);
+                self.put_note(dropped_sibling_key(place, sibling.dot), &body, batch);
             }
         }
     }

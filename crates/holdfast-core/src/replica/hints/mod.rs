@@ -28,10 +28,11 @@ use crate::types::ids::{Dot, NodeId, Partition};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
-use crate::types::storage::{Batch, ReadError, Space, WriteSeq};
+use crate::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 use crate::wire::format::hint::{HintRow, decode_hint, decode_owed, encode_hint};
 use crate::wire::format::record::record_digest;
 use crate::wire::layout_message::MovedRows;
+use crate::wire::load::Load;
 use crate::wire::message::{RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
@@ -51,6 +52,25 @@ impl Role {
             Self::StandIn(_) => Space::HintBodies,
         }
     }
+}
+
+/// There may be millions of hints for other homes, so one step reads only this many.
+const ROWS_AT_ONCE: usize = 1_000;
+
+/// What [`Hints::owed_keys`] reads.
+pub(crate) fn load_for_owed_keys(space: Space, home: NodeId, from: &[u8], count_max: usize) -> Load {
+    let from = from.to_vec();
+    Load::scan(move |loader| {
+        let (mut owed, mut rows) = (0, 0);
+        loader.scan(space, &from, &END, &mut |_, row| {
+            if owed == count_max || rows == ROWS_AT_ONCE {
+                return Visit::Stop;
+            }
+            rows += 1;
+            owed += usize::from(decode_owed(row).is_ok_and(|homes| homes.contains(&home)));
+            Visit::Next
+        });
+    })
 }
 
 fn united(a: &[NodeId], b: &[NodeId]) -> Vec<NodeId> {
@@ -133,8 +153,6 @@ impl Hints<'_> {
         from: &[u8],
         count_max: usize,
     ) -> (Vec<Vec<u8>>, Option<Vec<u8>>) {
-        /// There may be millions of hints for other homes, so one call reads only this many.
-        const ROWS_AT_ONCE: usize = 1_000;
         let (mut keys, mut rows, mut next) = (Vec::new(), 0, None);
         // On an error the hints stay, and the next reader of the disk reports it.
         let _ = scan_skipping_corruption(self.acceptor.io().storage, space, from, &END, &mut |key, row| {

@@ -21,14 +21,12 @@ use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
 use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{decode_counts, encode_counts};
+use crate::wire::load::Load;
 use crate::wire::message::Refusal;
 use crate::wire::request::ObjectCount;
 
 /// The objects on a disk whose bucket is deleted.
-pub(crate) fn count_orphans(
-    registry: &Registry,
-    storage: &dyn Storage,
-) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
+pub fn count_orphans(registry: &Registry, storage: &dyn Storage) -> Result<BTreeMap<BucketId, ObjectCount>, ReadError> {
     let mut orphans: BTreeMap<BucketId, ObjectCount> = BTreeMap::new();
     scan_skipping_corruption(storage, Space::Counts, &[], &END, &mut |key, row| {
         if let (Some((partition, id)), ScannedRow::Sound(row)) = (bucket_of_row(key), row)
@@ -174,7 +172,7 @@ fn rows_counted(partition: Partition, bucket: BucketId) -> KeyRange {
 }
 
 /// Key of a row in [`Space::Counts`].
-pub(super) fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
+pub(in crate::replica) fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
     let mut key = Vec::with_capacity(10);
     key.extend_from_slice(&partition.0.to_be_bytes());
     key.extend_from_slice(&bucket.0.to_be_bytes());
@@ -182,6 +180,15 @@ pub(super) fn count_key(partition: Partition, bucket: BucketId) -> Vec<u8> {
 }
 
 impl Rows<'_> {
+    /// What [`Self::count_in`] reads: the counts that are not in memory yet.
+    pub(crate) fn load_for_counts(&self, bucket: BucketId, partitions: &[Partition]) -> Load {
+        let is_known = |of| self.state.counts.contains_key(&of) && self.state.sibling_counts.contains_key(&of);
+        let unknown = partitions.iter().filter(|partition| !is_known((**partition, bucket)));
+        unknown
+            .map(|partition| Load::prefix(Space::Counts, &count_key(*partition, bucket)))
+            .collect()
+    }
+
     pub(crate) fn count_in(&mut self, bucket: BucketId, partitions: &[Partition]) -> Result<ObjectCount, Refusal> {
         let mut sum = ObjectCount::default();
         for partition in partitions {

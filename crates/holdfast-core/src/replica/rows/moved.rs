@@ -9,8 +9,9 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, Partition};
 use crate::types::place::{Place, after_prefix, bucket_of_row};
-use crate::types::storage::{Batch, ReadError, Space};
+use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::layout_message::MovedRows;
+use crate::wire::load::{KeyChange, KeyRows, Load, RowLoader};
 use crate::wire::message::{MultipartRow, RangeRows, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
@@ -22,6 +23,47 @@ const MOVED_BYTES_MAX: u64 = 128 << 10;
 
 /// The digest of a row that cannot be read.
 pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
+
+/// Loads what [`Rows::page_of_rows`] reads, and returns the keys of the page.
+pub(crate) fn load_page(
+    loader: &mut dyn RowLoader,
+    space: Space,
+    from: &[u8],
+    is_wanted: impl Fn(Partition, BucketId) -> bool,
+) -> Vec<Vec<u8>> {
+    let (mut keys, mut skipped) = (Vec::new(), 0);
+    loader.scan(space, from, &END, &mut |key, _| match bucket_of_row(key) {
+        _ if keys.len() == PAGE_ROWS_MAX || skipped == PAGE_ROWS_MAX => Visit::Stop,
+        Some((partition, id)) if !is_wanted(partition, id) => {
+            skipped += 1;
+            Visit::SeekTo(after_prefix(count_key(partition, id)))
+        }
+        _ => {
+            keys.push(key.to_vec());
+            Visit::Next
+        }
+    });
+    keys
+}
+
+/// What a step reads of a row that is moved: of a record, these rows of its key.
+pub(crate) fn load_for_moved_row(space: Space, key: &[u8], rows: KeyRows) -> Load {
+    match Place::parse(key) {
+        Some((place, _)) if matches!(space, Space::Rows | Space::Hints) => Load::key(&place, rows),
+        _ => Load::row(space, key),
+    }
+}
+
+impl MovedRows {
+    /// What [`Rows::merge_moved`] reads.
+    pub(crate) fn load(&self) -> Load {
+        let records = self
+            .records
+            .iter()
+            .map(|(place, _)| Load::key(place, KeyRows::change(KeyChange::Any)));
+        records.fold(Load::multipart(&self.multipart), Load::and)
+    }
+}
 
 impl Rows<'_> {
     /// The next rows of the wanted buckets and partitions, and whether damage hides some.

@@ -9,6 +9,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::replica::fingerprints::end_of_scan;
+use crate::replica::garbage::garbage_key;
+use crate::replica::garbage::tombstones::CLOSED_UPLOAD;
 use crate::replica::rows::Rows;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
@@ -16,6 +18,7 @@ use crate::types::ids::UploadId;
 use crate::types::place::{Place, after_prefix};
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::rows::{UploadRow, decode_part, decode_upload, encode_upload};
+use crate::wire::load::Load;
 use crate::wire::message::{MultipartRange, MultipartRow, Refusal};
 use crate::wire::request::{UploadInfo, UploadState};
 
@@ -225,6 +228,20 @@ impl Rows<'_> {
         }
         Ok(answer)
     }
+}
+
+/// What [`Rows::file_closed_uploads`] reads.
+pub(crate) fn load_for_closed_uploads(range: &KeyRange) -> Load {
+    let range = range.clone();
+    Load::scan(move |loader| {
+        let mut notes = Vec::new();
+        loader.scan(Space::Uploads, &range.from, end_of_scan(&range), &mut |key, row| {
+            let closed = Place::parse(key).filter(|_| is_closed(row));
+            notes.extend(closed.map(|(place, upload)| garbage_key(&place, CLOSED_UPLOAD, upload)));
+            Visit::Next
+        });
+        notes.into_iter().for_each(|key| drop(loader.row(Space::Dead, key)));
+    })
 }
 
 pub(crate) fn upload_row(place: &Place, info: &UploadInfo) -> MultipartRow {

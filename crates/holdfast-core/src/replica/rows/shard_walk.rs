@@ -16,6 +16,7 @@ use crate::types::storage::{Space, Visit};
 use crate::wire::format::encoded::{EncodedRecord, RecordSummary};
 use crate::wire::format::hint::row_in_hint;
 use crate::wire::format::record::record_in_row;
+use crate::wire::load::{Load, RowLoader};
 use crate::wire::message::{Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd};
 
 /// Bytes of rows of one shard in one answer, so that the answers of many shards fit a message.
@@ -184,7 +185,51 @@ impl Held {
     }
 }
 
+/// Loads the rows that [`Rows::serve_walk`] visits: as far as another copy's walk came, or else as far
+/// as the walk's limits allow. It goes a little further, because keys may be deleted meanwhile.
+fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &ShardCursor) {
+    let until = cursor.known.as_ref().map(|(end, _)| end);
+    let Range { from, to } = Range::of(walk, cursor, until);
+    let is_compared = until.is_some() && walk.delimiter.is_empty();
+    let (mut rows, mut live, mut bytes) = (0, 0, 0);
+    loader.scan(held.space(), &from, &to, &mut |row_key, row| {
+        let is_full = until.is_none() && live > walk.live_max || !is_compared && bytes >= WALK_BYTES_MAX;
+        if rows >= walk.rows_max || is_full {
+            return Visit::Stop;
+        }
+        (rows, bytes) = (rows + 1, bytes + row_key.len() + row.len());
+        let summary = || held.row(row).and_then(record_in_row).and_then(RecordSummary::in_record);
+        if is_compared || !summary().is_ok_and(|seen| seen.is_visible()) {
+            return Visit::Next;
+        }
+        live += 1;
+        let place = (!walk.delimiter.is_empty()).then(|| Place::parse(row_key)).flatten();
+        place.map_or(Visit::Next, |(place, _)| after_live_key(walk, cursor, &place.key))
+    });
+}
+
+/// Where a walk goes on after a live key: behind its group, if it is in one.
+fn after_live_key(walk: &ShardWalk, cursor: &ShardCursor, key: &str) -> Visit {
+    match group_of(key, &walk.prefix, &walk.delimiter).and_then(after_text) {
+        Some(beyond) => Visit::SeekTo(seek_key(cursor.partition, walk.bucket, cursor.shard, &beyond)),
+        None => Visit::Next,
+    }
+}
+
 impl Rows<'_> {
+    /// What the walks of these shards read.
+    pub(crate) fn load_for_walks(&self, walk: &ShardWalk, cursors: &[ShardCursor]) -> Load {
+        let shards = cursors
+            .iter()
+            .map(|cursor| (Held::here(self, walk, cursor), cursor.clone()));
+        let (walk, shards): (_, Vec<_>) = (walk.clone(), shards.collect());
+        Load::scan(move |loader| {
+            for (held, cursor) in &shards {
+                load_walk(loader, *held, &walk, cursor);
+            }
+        })
+    }
+
     /// Answers a member's question about one shard.
     pub(crate) fn serve_walk(&self, walk: &ShardWalk, cursor: &ShardCursor) -> Result<ShardRows, Refusal> {
         let Some((end, known)) = &cursor.known else {
@@ -267,15 +312,14 @@ impl Rows<'_> {
             let record = digester.add(&row_key[SHARD_PREFIX_BYTES..], record);
             bytes += row_key.len() + row.len();
             let is_live = seen.is_visible();
-            let beyond = group_of(&place.key, &walk.prefix, &walk.delimiter)
-                .filter(|_| is_live)
-                .and_then(after_text);
+            let next = if is_live {
+                after_live_key(walk, cursor, &place.key)
+            } else {
+                Visit::Next
+            };
             rows.push((place.key, record, seen));
             live += u32::from(is_live);
-            match beyond {
-                Some(beyond) => Visit::SeekTo(seek_key(cursor.partition, walk.bucket, cursor.shard, &beyond)),
-                None => Visit::Next,
-            }
+            next
         })?;
         if damaged {
             return Err(Refusal::Damaged);

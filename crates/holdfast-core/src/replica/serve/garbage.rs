@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
-use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, read_tombstone};
+use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
-use crate::types::garbage::{GcReply, GcRequest, HintsHeld};
+use crate::types::garbage::{GcReply, GcRequest, HintsHeld, Tombstone};
 use crate::types::ids::{NodeId, PartId, Partition};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
@@ -18,8 +18,41 @@ use crate::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 use crate::wire::format::garbage::decode_garbage;
 use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{decode_manifest, decode_part, decode_upload};
+use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::request::UploadState;
+
+/// What [`forget_garbage`] reads.
+pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
+    let of_note = |key: &Vec<u8>| {
+        let tombstone = Place::parse(key).map_or(Load::NONE, |(place, _)| load_for_tombstone(key, &place));
+        tombstone.and(Load::row(Space::Dead, key))
+    };
+    keys.iter().map(of_note).collect()
+}
+
+/// What [`serve_gc_request`] reads.
+pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
+    match ask {
+        GcRequest::Named(parts) => {
+            // The rows of a change include the manifests, and no small bodies.
+            let rows = KeyRows {
+                change: KeyChange::OneValue,
+                ..KeyRows::ROUNDS
+            };
+            let of_place = |place: &Place| {
+                let uploads = [Space::Uploads, Space::Parts].map(|space| Load::prefix(space, &place.row_key()));
+                uploads.into_iter().fold(Load::key(place, rows), Load::and)
+            };
+            let places: BTreeSet<&Place> = parts.iter().map(|(place, _)| place).collect();
+            places.into_iter().map(of_place).collect()
+        }
+        GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
+        GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
+        GcRequest::Forget(keys) => load_for_forgetting(keys),
+        GcRequest::Hints(_) | GcRequest::Remove(_) => Load::NONE,
+    }
+}
 
 /// Removes the notes of garbage that has been collected.
 pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Result<WriteSeq, ReadError> {

@@ -4,9 +4,11 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::layout::Layout;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::moved::{load_for_moved_row, load_page};
 use crate::replica::step::{About, Step};
 use crate::types::bucket::Copies;
 use crate::types::fingerprint::Digest;
@@ -14,7 +16,9 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
 use crate::types::storage::{Space, WriteSeq};
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
+use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
+use crate::wire::request::WantedBodies;
 
 /// Asks a member. This node answers itself without the network.
 pub(crate) fn ask_about_layout(step: &mut ReplicaStep<'_>, member: NodeId, op: OpId, ask: LayoutRequest) {
@@ -53,6 +57,32 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
         .reply_when_synced(seq, from, Message::LayoutReply { op, result });
 }
 
+/// What [`serve_layout`] reads.
+pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask: &LayoutRequest) -> Load {
+    match ask {
+        &LayoutRequest::Digests(space, ref cursor) => {
+            let (homes, me, first) = (step.buckets().homes(), step.me(), cursor.to.clone());
+            Load::scan(move |loader| {
+                let is_wanted = |partition, id| is_filled_by(&homes.layout, from, me, partition, homes.known_n(id));
+                load_page(loader, space, &first, is_wanted);
+            })
+        }
+        LayoutRequest::Fetch(space, wanted) => {
+            let of_row = |(key, _): &(Vec<u8>, _)| load_for_moved_row(*space, key, KeyRows::read(WantedBodies::All));
+            wanted.rows.iter().map(of_row).collect()
+        }
+        LayoutRequest::Lacks(ComparisonSubject::Rows(space), offered) => {
+            offered.rows.iter().map(|(key, _)| Load::row(*space, key)).collect()
+        }
+        LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) => {
+            let chunks = offered.rows.iter().filter_map(|(key, _)| parse_chunk_key(key));
+            chunks.map(|(partition, id)| Load::chunk(partition, id)).collect()
+        }
+        LayoutRequest::Merge(rows) => rows.load(),
+        _ => Load::NONE,
+    }
+}
+
 fn layout_report(step: &ReplicaStep<'_>) -> LayoutReport {
     LayoutReport {
         promised: step.layouts().vote().promised,
@@ -66,13 +96,12 @@ fn layout_report(step: &ReplicaStep<'_>) -> LayoutReport {
 
 /// Whether a member copies these keys from this source. If the bucket is unknown, it may have to.
 pub(crate) fn is_filled_by(
-    step: &ReplicaStep<'_>,
+    layout: &Layout,
     member: NodeId,
     source: NodeId,
     partition: Partition,
     n: Option<Copies>,
 ) -> bool {
-    let layout = step.layout();
     n.is_none_or(|n| layout.must_fill(member, partition, n) && layout.old_list(partition, n).contains(&source))
 }
 
@@ -82,7 +111,8 @@ pub(super) fn digests_to_fill(
     space: Space,
     from: &[u8],
 ) -> Result<RangeRows, Refusal> {
-    let is_wanted = |partition, id| is_filled_by(step, member, step.me(), partition, step.buckets().known_n(id));
+    let is_wanted =
+        |partition, id| is_filled_by(step.layout(), member, step.me(), partition, step.buckets().known_n(id));
     match step.rows().page_of_rows(space, from, is_wanted)? {
         (_, true) if !step.layout().gives_up() => Err(Refusal::Damaged),
         (page, _) => Ok(page),

@@ -2,10 +2,11 @@
 //!
 //! The functions here have no state. They combine the parts of the replica. `write.rs` stores records and
 //! uploads, `layout.rs` serves changes of the layout, and `garbage.rs` and `tombstones.rs` answer
-//! collectors. Reads are answered here.
+//! collectors. Reads are answered here, and `loads.rs` names the rows that each request reads.
 
 pub(crate) mod garbage;
 pub(crate) mod layout;
+pub(crate) mod loads;
 pub(crate) mod tombstones;
 pub(crate) mod write;
 

@@ -18,6 +18,7 @@ use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, WriteSeq};
 use crate::wire::format::garbage::decode_garbage;
 use crate::wire::format::record::encode_row;
+use crate::wire::load::{KeyRows, Load};
 
 /// What this disk holds in the place of a tombstone.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,6 +28,40 @@ pub(crate) enum Found {
     Over(Digest),
     /// An object, an open upload, or a life that goes on.
     Alive,
+}
+
+/// What [`read_tombstone`] and [`is_ahead_of_time`] read.
+pub(crate) fn load_for_tombstone(key: &[u8], place: &Place) -> Load {
+    match key.strip_prefix(place.row_key().as_slice()) {
+        Some([TOMBSTONE | MANY_LIVES]) => Load::key(place, KeyRows::ROUNDS),
+        Some([CLOSED_UPLOAD, id @ ..]) => Load::row(Space::Uploads, &[&place.row_key(), id].concat()),
+        _ => Load::NONE,
+    }
+}
+
+impl Tombstone {
+    /// The key of its note in [`Space::Dead`].
+    fn note_key(&self) -> Vec<u8> {
+        match &self.over {
+            TombstoneKind::Record => garbage_key(&self.place, TOMBSTONE, &[]),
+            TombstoneKind::Upload(upload) => garbage_key(&self.place, CLOSED_UPLOAD, &upload.0.to_be_bytes()),
+            TombstoneKind::Lives(_) => garbage_key(&self.place, MANY_LIVES, &[]),
+        }
+    }
+
+    /// What [`differing_tombstones`] reads of it.
+    pub(super) fn load(&self) -> Load {
+        load_for_tombstone(&self.note_key(), &self.place)
+    }
+
+    /// What [`erase_tombstones`] reads of it.
+    pub(super) fn load_for_erasure(&self) -> Load {
+        let load = self.load().and(Load::row(Space::Dead, &self.note_key()));
+        match self.over {
+            TombstoneKind::Upload(upload) => load.and(Load::prefix(Space::Parts, &self.place.upload_key(upload))),
+            TombstoneKind::Record | TombstoneKind::Lives(_) => load,
+        }
+    }
 }
 
 /// The tombstone that is noted under a key of [`Space::Dead`], as it is on this disk. `None`:
@@ -122,10 +157,10 @@ fn is_no_home(step: &ReplicaStep<'_>, tombstone: &Tombstone) -> bool {
 /// Removes the tombstones that are unchanged. Nothing that they deleted exists on any member.
 pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombstone]) -> Result<WriteSeq, ReadError> {
     let mut batch = Batch::default();
-    for Tombstone {
-        place, over, digest, ..
-    } in tombstones
-    {
+    for tombstone in tombstones {
+        let Tombstone {
+            place, over, digest, ..
+        } = tombstone;
         let found = match find_tombstone(step, place, over) {
             // This home has confirmed the tombstone, and a closed upload stays closed, so the
             // row has only been damaged since. The other homes may have removed theirs, and
@@ -140,20 +175,15 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
         if found != Found::Over(*digest) {
             continue;
         }
-        let filed = match over {
-            TombstoneKind::Record if !erase_record(step, place, &mut batch) => continue,
-            TombstoneKind::Record => garbage_key(place, TOMBSTONE, &[]),
-            TombstoneKind::Upload(upload) => {
-                if !erase_upload(step, place, *upload, &mut batch)? {
-                    continue;
-                }
-                garbage_key(place, CLOSED_UPLOAD, &upload.0.to_be_bytes())
-            }
-            TombstoneKind::Lives(lives) => {
-                erase_lives(step, place, lives, &mut batch)?;
-                garbage_key(place, MANY_LIVES, &[])
-            }
+        let is_erased = match over {
+            TombstoneKind::Record => erase_record(step, place, &mut batch),
+            TombstoneKind::Upload(upload) => erase_upload(step, place, *upload, &mut batch)?,
+            TombstoneKind::Lives(lives) => erase_lives(step, place, lives, &mut batch).map(|()| true)?,
         };
+        if !is_erased {
+            continue;
+        }
+        let filed = tombstone.note_key();
         let known = step.io().storage.get(Space::Dead, &filed).ok().flatten();
         let body = known.and_then(|row| decode_garbage(row).ok());
         step.garbage_mut().remove_note(filed, body.as_ref(), &mut batch);

@@ -42,7 +42,7 @@ impl Inner {
             times.measured_us = Some(now_us);
             let inner = self.clone();
             tokio::task::spawn_blocking(move || {
-                if let Some(bytes) = inner.chunks.gauge().stored_bytes() {
+                if let Some(bytes) = inner.engine.gauge().stored_bytes() {
                     inner.lock_core().node.set_stored_bytes(bytes);
                 }
             });

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::gossip::MemberView;
-use holdfast_core::node::RoundStats;
-use holdfast_core::node::{Input, Owed};
+use holdfast_core::node::{Input, Owed, RoundStats, count_orphans};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::request::ObjectCount;
@@ -60,9 +59,8 @@ impl Inner {
             return;
         }
         self.disk_reported_us.store(now_us.max(1), Ordering::Relaxed);
-        let mut core = self.lock_core();
-        if let Some(disk) = core.engine.disk_bytes() {
-            core.node.set_disk(disk.used, disk.total);
+        if let Some(disk) = self.engine.disk_bytes() {
+            self.lock_core().node.set_disk(disk.used, disk.total);
         }
     }
 }
@@ -135,11 +133,11 @@ impl RunningNode {
         self.inner.lock_core().node.rounds()
     }
 
-    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read.
+    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read. Blocks.
     #[must_use]
     pub fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
-        let core = self.inner.lock_core();
-        core.node.orphans(&core.engine).ok()
+        let registry = self.inner.registry.read().clone();
+        count_orphans(&registry, &self.inner.engine).ok()
     }
 
     /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
@@ -154,7 +152,7 @@ impl RunningNode {
     /// Measures the disk without locking the core.
     #[must_use]
     pub fn disk_gauge(&self) -> holdfast_store::DiskGauge {
-        self.inner.lock_core().engine.gauge()
+        self.inner.engine.gauge()
     }
 
     /// Progress of scrubs and comparisons.

@@ -1,0 +1,165 @@
+//! A write waits for its key's rows before it begins (rule Q5). It has changed nothing until then, so
+//! it is as if it had arrived later.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::coordinators::forward::ForwardOp;
+use crate::coordinators::put::IncomingPut;
+use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::origin::Origin;
+use crate::replica::parts::Parts;
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::storage::ReadError;
+use crate::wire::load::{KeyChange, KeyRows, Load};
+use crate::wire::message::{Message, OpId};
+use crate::wire::operation::{Operation, Progress};
+use crate::wire::request::{Put, PutValue, WantedBodies, WriteFault};
+
+/// A write that waits checks at this interval whether the disk has stalled, in milliseconds.
+const POLL_MS: u64 = 100;
+
+/// What becomes of a write once its rows are in memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Resume {
+    /// It is routed anew, because another home may have become the better coordinator.
+    Route,
+    /// This node coordinates it: no other home would, or it closes an upload.
+    Begin,
+}
+
+struct LoadingPutOp {
+    id: OpId,
+    incoming: Option<IncomingPut>,
+    load: Load,
+    resume: Resume,
+    deadline_us: u64,
+}
+
+impl CoordinatorStep<'_> {
+    /// Returns a write if its rows are in memory. Otherwise loads them, and then resumes it.
+    pub(crate) fn loaded_put(&mut self, incoming: IncomingPut, resume: Resume) -> Option<IncomingPut> {
+        let load = self.load_for_put(&incoming);
+        if self.take_loaded(&load) {
+            return Some(incoming);
+        }
+        let op = LoadingPutOp {
+            id: self.new_op(),
+            deadline_us: self.now().after_ms(u64::from(incoming.deadline_ms)),
+            incoming: Some(incoming),
+            load,
+            resume,
+        };
+        self.spawned.push(Box::new(op));
+        None
+    }
+
+    fn load_for_put(&self, incoming: &IncomingPut) -> Load {
+        let put = &incoming.put;
+        // A blind write replaces all siblings, so it reads none of their bodies.
+        let is_blind = put.context.is_none() && self.rows().replaced_writes().find(incoming.request).is_none();
+        let rows = if is_blind && matches!(put.value, PutValue::Object { .. }) {
+            KeyRows::change(KeyChange::OneValue)
+        } else {
+            KeyRows::change(KeyChange::Any)
+        };
+        let rows = KeyRows {
+            bodies: if is_blind {
+                WantedBodies::None
+            } else {
+                WantedBodies::All
+            },
+            retried: Some(incoming.request),
+            ..rows
+        };
+        Load::key(&self.buckets().place(&put.settings, &put.key), rows).and(Load::multipart(&incoming.multipart))
+    }
+}
+
+/// The homes to which a client's write can go instead, if one of them is up. This node takes the write back
+/// if none of them does it, which it may only in a sloppy bucket.
+fn other_homes(step: &CoordinatorStep<'_>, incoming: &IncomingPut) -> Option<Vec<NodeId>> {
+    let Put { settings, key, .. } = &incoming.put;
+    let partition = step.buckets().place(settings, key).partition;
+    let homes: Vec<NodeId> = step.layout().homes(partition, settings.copies()).collect();
+    let is_one_up = homes.iter().any(|home| *home != step.me() && step.is_up(*home));
+    (matches!(incoming.origin, Origin::Client(_)) && settings.sloppy && is_one_up).then_some(homes)
+}
+
+impl LoadingPutOp {
+    /// The write, with the time that is left of its deadline.
+    fn take(&mut self, step: &CoordinatorStep<'_>) -> Option<IncomingPut> {
+        let deadline_ms = (self.deadline_us - step.now().mono_us).div_ceil(1_000) as u32;
+        self.incoming.take().map(|incoming| IncomingPut {
+            deadline_ms,
+            ..incoming
+        })
+    }
+
+    fn next_poll(&self, step: &CoordinatorStep<'_>) -> Progress {
+        Progress::Until(step.now().after_ms(POLL_MS).min(self.deadline_us))
+    }
+
+    fn refuse(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) -> Progress {
+        if let Some(incoming) = &self.incoming {
+            incoming.refuse(step, fault);
+        }
+        Progress::Done
+    }
+}
+
+impl Operation<CoordinatorLayer> for LoadingPutOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        step.load_for(self.id, core::mem::take(&mut self.load));
+        self.next_poll(step)
+    }
+
+    fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        if step.now().mono_us >= self.deadline_us {
+            return self.timer(step);
+        }
+        if result.is_err() {
+            step.disk_mut().note_refused();
+            return self.refuse(step, WriteFault::Overloaded);
+        }
+        if let Some(incoming) = self.take(step) {
+            match self.resume {
+                Resume::Route => step.route_again(incoming),
+                Resume::Begin => step.begin_put(incoming),
+            }
+        }
+        Progress::Done
+    }
+
+    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if step.now().mono_us >= self.deadline_us {
+            return self.refuse(step, WriteFault::TimedOut { needed: 1, synced: 0 });
+        }
+        let homes = self
+            .incoming
+            .as_ref()
+            .filter(|_| self.resume == Resume::Route && step.is_disk_stalled());
+        let Some(homes) = homes.and_then(|incoming| other_homes(step, incoming)) else {
+            return self.next_poll(step);
+        };
+        if let Some(incoming) = self.take(step) {
+            let (origin, content_ms) = (incoming.origin, incoming.content_ms);
+            let op = ForwardOp::new(step, origin, incoming.into_request(), content_ms, homes);
+            step.spawned.push(Box::new(op));
+        }
+        Progress::Done
+    }
+
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId, _: Message) -> Progress {
+        self.next_poll(step)
+    }
+
+    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId) -> Progress {
+        self.next_poll(step)
+    }
+}

@@ -1,0 +1,65 @@
+//! The rows that this node reads in order to answer a member's request (rule Q5).
+
+use crate::replica::chunks::keys::chunk_key;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::serve::garbage::load_for_gc_request;
+use crate::replica::serve::layout::load_for_layout_request;
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::record::Record;
+use crate::types::storage::Space;
+use crate::wire::load::{KeyChange, KeyRows, Load};
+use crate::wire::message::Message;
+use crate::wire::request::{Request, WantedBodies};
+
+/// What must be in memory before a request is served. A reply is loaded for by its operation.
+pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &Message) -> Load {
+    match message {
+        Message::Write(write) => {
+            let rows = KeyRows::change(change_by(step, &write.copy.record));
+            Load::key(&write.place, rows).and(Load::multipart(&write.multipart))
+        }
+        Message::Read {
+            place,
+            known: Some(digest),
+            bodies,
+            ..
+        } if *bodies != WantedBodies::None => {
+            let rows = KeyRows {
+                unless_digest: Some(*digest),
+                ..KeyRows::read(WantedBodies::All)
+            };
+            Load::key(place, rows)
+        }
+        Message::Read { place, bodies, .. } => Load::key(place, KeyRows::read(*bodies)),
+        Message::List { walk, shards, .. } => step.rows().load_for_walks(walk, shards),
+        // A lease would keep other homes from the write while this node waits for its disk (rule D7).
+        Message::Forward { request, .. } if step.is_disk_stalled() => match &request.what {
+            Request::Put(put) => Load::key(
+                &step.buckets().place(&put.settings, &put.key),
+                KeyRows::change(KeyChange::Any),
+            ),
+            _ => Load::NONE,
+        },
+        Message::WriteMultipart { rows, .. } => Load::multipart(rows),
+        Message::ReadMultipart { ranges, count_max, .. } => Load::multipart_ranges(ranges, *count_max),
+        Message::WriteChunk { header, stands_for, .. } if !stands_for.is_empty() => {
+            Load::row(Space::ChunkHints, &chunk_key(header.partition, header.id))
+        }
+        Message::Count { bucket, partitions, .. } => step.rows().load_for_counts(*bucket, partitions),
+        Message::GcRequest { ask, .. } => load_for_gc_request(ask),
+        Message::Round { ask, .. } => ask.load(),
+        Message::Layout { ask, .. } => load_for_layout_request(step, from, ask),
+        _ => Load::NONE,
+    }
+}
+
+/// How the merge of a record changes a key.
+fn change_by(step: &ReplicaStep<'_>, record: &Record) -> KeyChange {
+    let is_one_value = record.siblings().len() == 1 && !record.is_tombstone();
+    if is_one_value && record.context().len() <= step.config().lives_kept {
+        KeyChange::OneValue
+    } else {
+        KeyChange::Any
+    }
+}

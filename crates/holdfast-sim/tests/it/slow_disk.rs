@@ -1,0 +1,103 @@
+//! One node's disk does not answer reads (rule Q5). Requests go to other homes, and what waited for the
+//! disk does no harm when it answers at last.
+
+use holdfast_core::types::place::Place;
+use holdfast_core::wire::request::{Answer, Get, List, Request, StateChange, WantedBodies, WriteError};
+
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, put, settings};
+
+fn get() -> Request {
+    Request::Get(Get {
+        settings: settings(2),
+        key: key("k"),
+        r: None,
+        bodies: WantedBodies::Newest,
+    })
+}
+
+/// Four nodes that hold one object, the first home of its key, whose reads hang, and the node that is no home.
+fn with_hanging_home() -> (SmallCluster, usize, usize) {
+    let mut cluster = SmallCluster::new(4);
+    assert!(matches!(
+        cluster.ask_as(1, 0, put(settings(3), key("k"))),
+        Answer::Put(_)
+    ));
+    let place = Place::of_object(&settings(2), &key("k"), PARTITION_BITS);
+    let homes: Vec<usize> = cluster
+        .layout
+        .homes(place.partition, 3)
+        .map(|home| home.0 as usize - 1)
+        .collect();
+    cluster.hang_reads(homes[0]);
+    let other = (0..4).find(|at| !homes.contains(at)).expect("one node is no home");
+    (cluster, homes[0], other)
+}
+
+/// The answer to a request, and how long it took in milliseconds.
+fn timed(cluster: &mut SmallCluster, id: u128, at: usize, what: Request) -> (Answer, u64) {
+    let began_ms = cluster.passed_ms();
+    (cluster.ask_as(id, at, what), cluster.passed_ms() - began_ms)
+}
+
+#[test]
+fn a_get_and_a_listing_ask_other_homes_when_the_own_disk_hangs() {
+    let (mut cluster, hanging, _) = with_hanging_home();
+    let (answer, took_ms) = timed(&mut cluster, 2, hanging, get());
+    assert!(
+        matches!(&answer, Answer::Got(got) if got.bodies.len() == 1),
+        "{answer:?}"
+    );
+    assert!(took_ms < 50, "{took_ms} ms");
+    let list = List {
+        settings: settings(2),
+        prefix: String::new(),
+        delimiter: String::new(),
+        after: String::new(),
+        count_max: 10,
+    };
+    let (answer, took_ms) = timed(&mut cluster, 3, hanging, Request::List(list));
+    assert!(
+        matches!(&answer, Answer::Page(page) if page.entries.len() == 1),
+        "{answer:?}"
+    );
+    assert!(took_ms < 1_000, "{took_ms} ms");
+}
+
+#[test]
+fn puts_go_to_other_homes_and_the_late_loads_write_nothing() {
+    let (mut cluster, hanging, other) = with_hanging_home();
+    // The first put finds out that the disk hangs.
+    for (id, at, took_ms_max) in [(2, hanging, 1_500), (3, hanging, 400), (4, other, 400)] {
+        let (answer, took_ms) = timed(&mut cluster, id, at, put(settings(2), key("k")));
+        assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
+        assert!(took_ms <= took_ms_max, "put {id} took {took_ms} ms");
+    }
+    cluster.release_reads();
+    cluster.pass_ms(5_000);
+    let Answer::Got(got) = cluster.ask(hanging, get()) else {
+        panic!("the key cannot be read");
+    };
+    let requests: Vec<u128> = got.record.siblings().iter().map(|sibling| sibling.request.0).collect();
+    assert_eq!(requests, [4]);
+}
+
+#[test]
+fn a_put_that_timed_out_while_it_waited_for_its_rows_never_happens() {
+    let mut cluster = SmallCluster::new(1);
+    cluster.hang_reads(0);
+    let answer = cluster.ask(0, put(settings(1), key("k")));
+    let is_unchanged = matches!(
+        answer,
+        Answer::WriteFailed(WriteError {
+            state: StateChange::Unchanged,
+            ..
+        })
+    );
+    assert!(is_unchanged, "{answer:?}");
+    cluster.release_reads();
+    let answer = cluster.ask(0, get());
+    assert!(
+        matches!(&answer, Answer::Got(got) if got.record.siblings().is_empty()),
+        "{answer:?}"
+    );
+}

@@ -1,0 +1,226 @@
+//! The engine as the core sees it while it holds its lock: writes, and reads of loaded rows, touch only memory.
+//!
+//! A write is queued, and reaches fjall after the lock is released, together with all others that wait
+//! ([`Engine::write_out`]). A read looks in three places: the recent writes, the rows that were loaded for
+//! this step, and at last the engine.
+//!
+//! **Invariant**: a read returns what it would if each write had gone straight to the engine. A load
+//! sees at least the batches that the engine had when it began, and all later ones are among the recent
+//! writes. If those were forgotten meanwhile, the loaded rows are dropped.
+//!
+//! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine.
+//! Such a read may wait for the disk. Its blocks are nearly always cached, because the load has just read
+//! them. [`Statistics::blocking_reads`](crate::Statistics) counts those that were not.
+
+mod recent;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
+use holdfast_core::wire::load::LoadToken;
+
+use crate::engine::Engine;
+use crate::loaded::LoadedRows;
+use crate::nowait::{has_missed, if_cached, may_wait};
+use crate::rows::KeyspaceId;
+use recent::RecentWrites;
+
+/// Bytes of recent writes that are kept for the sake of slow loads.
+const RECENT_BYTES_MAX: usize = if cfg!(test) { 256 } else { 8 << 20 };
+
+/// See the module's documentation.
+pub struct BufferedStore {
+    engine: Engine,
+    last_write: WriteSeq,
+    recent: RecentWrites,
+    /// All rows of [`Space::Meta`] as they were at the start.
+    meta: LoadedRows,
+    /// For each load under way: the last batch that the engine had when the load began.
+    loads: BTreeMap<LoadToken, WriteSeq>,
+    /// The rows for the present step.
+    loaded: LoadedRows,
+    /// Those rows include the batches up to this one.
+    loaded_with: WriteSeq,
+}
+
+impl BufferedStore {
+    /// From now on, batches must be written through this store only.
+    #[must_use]
+    pub fn new(engine: Engine) -> Self {
+        let meta = LoadedRows::read_by(&engine, |loader| {
+            loader.scan(Space::Meta, &[], &[0xff], &mut |_, _| Visit::Next);
+        });
+        Self {
+            last_write: engine.last_write(),
+            engine,
+            recent: RecentWrites::default(),
+            meta,
+            loads: BTreeMap::new(),
+            loaded: LoadedRows::default(),
+            loaded_with: WriteSeq(0),
+        }
+    }
+
+    /// Notes a load that the core has asked for. Its rows must be read after this call.
+    pub fn begin_load(&mut self, token: LoadToken) {
+        self.loads.insert(token, self.engine.written());
+    }
+
+    /// Offers the rows of a load to the next step.
+    pub fn end_load(&mut self, token: LoadToken, rows: LoadedRows) {
+        let begun_at = self.loads.remove(&token);
+        if let Some(begun_at) = begun_at.filter(|begun_at| *begun_at >= self.recent.complete_after()) {
+            (self.loaded, self.loaded_with) = (rows, begun_at);
+        }
+    }
+
+    /// Ends a step of the core. Returns the rows that were loaded for it, to be freed without the lock.
+    pub fn end_step(&mut self) -> LoadedRows {
+        let written = self.engine.written();
+        let seen_by_all = self.loads.first_key_value().map_or(written, |(_, oldest)| *oldest);
+        self.recent.forget(seen_by_all, 0);
+        self.recent.forget(written, RECENT_BYTES_MAX);
+        std::mem::take(&mut self.loaded)
+    }
+
+    /// Reads from the engine, and counts the read if it has to wait for the disk.
+    fn read_engine<T>(&self, mut read: impl FnMut(&Engine) -> T) -> T {
+        if_cached(|| read(&self.engine)).unwrap_or_else(|| {
+            self.engine.count_blocking_read();
+            may_wait(|| read(&self.engine))
+        })
+    }
+
+    fn scan_engine(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), ReadError> {
+        if self.loaded.has_failed_at(space, from) {
+            return Err(ReadError::Io);
+        }
+        if self.recent.has_changed(space, from, to, self.engine.written()) {
+            self.engine.write_out(self.last_write);
+        }
+        // After a miss the scan resumes behind the last row that was visited.
+        let (mut resume, mut has_stopped) = (from.to_vec(), false);
+        self.read_engine(|engine| {
+            engine.scan(space, &resume.clone(), to, &mut |key, value| {
+                if has_missed() || has_stopped {
+                    return Visit::Stop;
+                }
+                let next = visit(key, value);
+                resume.clear();
+                match &next {
+                    Visit::Next => resume.extend(key.iter().chain(&[0])),
+                    Visit::SeekTo(target) => resume.extend(target),
+                    Visit::Stop => has_stopped = true,
+                }
+                next
+            })
+        })
+    }
+}
+
+impl Storage for BufferedStore {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        let loaded = if space == Space::Meta { &self.meta } else { &self.loaded };
+        let known = self.recent.get(space, key).map(Ok).or_else(|| loaded.get(space, key));
+        known.unwrap_or_else(|| self.read_engine(|engine| engine.get(space, key)))
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), ReadError> {
+        let mut from = Cow::Borrowed(from);
+        'ranges: while *from < *to {
+            let range = self.loaded.range_at(space, &from);
+            let Some(range) = range.filter(|range| {
+                !self
+                    .recent
+                    .has_changed(space, &from, to.min(&range.to), self.loaded_with)
+            }) else {
+                return self.scan_engine(space, &from, to, visit);
+            };
+            let first = std::mem::replace(&mut from, Cow::Borrowed(&range.to));
+            for (key, value) in range.rows_from(&first).take_while(|(key, _)| *key < to) {
+                match visit(key, value) {
+                    Visit::Next => {}
+                    Visit::Stop => return Ok(()),
+                    Visit::SeekTo(target) => {
+                        assert!(target.as_slice() > key, "a scan only moves forward");
+                        from = Cow::Owned(target);
+                        continue 'ranges;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn damaged_row(&self, space: Space, from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
+        self.engine.write_out(self.last_write);
+        self.read_engine(|engine| engine.damaged_row(space, from, to))
+    }
+
+    fn write(&mut self, batch: Batch) -> WriteSeq {
+        let seq = WriteSeq(self.last_write.0 + 1);
+        self.last_write = self
+            .engine
+            .enqueue(batch.changes.into_iter().map(|(space, key, value)| {
+                let key = Bytes::from(key);
+                self.recent.insert(seq, space, key.clone(), value.clone());
+                (KeyspaceId::Space(space), key, value)
+            }));
+        assert_eq!(seq, self.last_write, "nobody else writes batches");
+        seq
+    }
+
+    fn last_write(&self) -> WriteSeq {
+        self.last_write
+    }
+
+    fn is_full(&self) -> bool {
+        self.engine.is_full()
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.engine.is_exhausted()
+    }
+
+    fn refuses_deletions(&self) -> bool {
+        self.engine.refuses_deletions()
+    }
+
+    fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
+        self.engine.write_chunk(token, header, body);
+    }
+
+    fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
+        self.engine.read_chunk(token, partition, id, from, length);
+    }
+
+    fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
+        self.engine.remove_chunks(token, chunks);
+    }
+
+    fn chunks(
+        &self,
+        partition: Partition,
+        after: Option<ChunkId>,
+        count_max: usize,
+    ) -> Result<Vec<ChunkHeader>, ReadError> {
+        self.read_engine(|engine| engine.chunks(partition, after, count_max))
+    }
+}

@@ -1,0 +1,213 @@
+//! The buffered store must read as a plain map does, however writes, loads and flushes interleave.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use holdfast_core::types::storage::ChunkWriteError;
+use holdfast_core::wire::load::RowLoader;
+use proptest::prelude::*;
+use rustix::fs::{Advice, fadvise};
+
+use super::*;
+use crate::completions::{Completions, StoreFailure};
+use crate::memory::MemoryStore;
+use crate::options::Options;
+
+struct Ignored;
+
+impl Completions for Ignored {
+    fn synced(&self, _: WriteSeq) {}
+    fn chunk_written(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
+    fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
+    fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
+    fn failed(&self, failure: StoreFailure) {
+        panic!("{failure}");
+    }
+}
+
+/// Removes a directory at the end of a test.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    /// Beside the test's program, because the system's temporary directory may be in memory.
+    fn new(name: &str) -> Self {
+        let program = std::env::current_exe().expect("the test has a path");
+        Self(program.with_file_name(format!("scratch-{name}-{}", std::process::id())))
+    }
+
+    fn open(&self, options: Options) -> Engine {
+        Engine::open(&self.0, options, Arc::new(Ignored)).expect("opens")
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+const KEYS: u8 = 24;
+
+/// A scan that stops after `rows` rows, and seeks `jump` keys ahead after each.
+#[derive(Clone, Copy, Debug)]
+struct Scan {
+    from: u8,
+    to: u8,
+    rows: usize,
+    jump: u8,
+}
+
+impl Scan {
+    fn visitor(self, seen: &mut Vec<(Vec<u8>, Vec<u8>)>) -> impl FnMut(&[u8], &[u8]) -> Visit {
+        move |key, value| {
+            seen.push((key.to_vec(), value.to_vec()));
+            match self.jump {
+                _ if seen.len() >= self.rows => Visit::Stop,
+                0 => Visit::Next,
+                jump => Visit::SeekTo(vec![key[0] + jump]),
+            }
+        }
+    }
+
+    fn of(self, store: &dyn Storage) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut seen = Vec::new();
+        let scanned = store.scan(Space::Rows, &[self.from], &[self.to], &mut self.visitor(&mut seen));
+        scanned.expect("readable");
+        seen
+    }
+
+    fn load(self, loader: &mut dyn RowLoader) {
+        loader.row(Space::Rows, vec![self.to]);
+        loader.scan(
+            Space::Rows,
+            &[self.from],
+            &[self.to],
+            &mut self.visitor(&mut Vec::new()),
+        );
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Write(Vec<(u8, Option<u8>)>),
+    WriteOut,
+    BeginLoad(Vec<Scan>),
+    /// One of the loads reads its rows, or if it has done that, its step is taken.
+    Advance(usize, Scan),
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    let scan =
+        || (0..KEYS, 0..KEYS, 1..12_usize, 0..4_u8).prop_map(|(from, to, rows, jump)| Scan { from, to, rows, jump });
+    prop_oneof![
+        3 => prop::collection::vec((0..KEYS, any::<Option<u8>>()), 0..4).prop_map(Action::Write),
+        2 => Just(Action::WriteOut),
+        2 => prop::collection::vec(scan(), 1..4).prop_map(Action::BeginLoad),
+        4 => (any::<usize>(), scan()).prop_map(|(at, scan)| Action::Advance(at, scan)),
+    ]
+}
+
+fn play(engine: &Engine, actions: Vec<Action>) {
+    let (mut store, mut plain) = (BufferedStore::new(engine.clone()), MemoryStore::new());
+    let mut clear = Batch::default();
+    (0..KEYS).for_each(|key| clear.remove(Space::Rows, vec![key]));
+    store.write(clear);
+    let mut loads: Vec<(LoadToken, Vec<Scan>, Option<LoadedRows>)> = Vec::new();
+    for (number, action) in (0..).zip(actions) {
+        match action {
+            Action::Write(changes) => {
+                let value = |byte: u8| Bytes::from(vec![byte; usize::from(byte % 64)]);
+                let changes = changes
+                    .into_iter()
+                    .map(|(key, byte)| (Space::Rows, vec![key], byte.map(value)));
+                let batch = Batch {
+                    changes: changes.collect(),
+                };
+                plain.write(batch.clone());
+                store.write(batch);
+            }
+            Action::WriteOut => engine.write_out(store.last_write()),
+            Action::BeginLoad(scans) => {
+                store.begin_load(LoadToken(number));
+                loads.push((LoadToken(number), scans, None));
+            }
+            Action::Advance(..) if loads.is_empty() => {}
+            Action::Advance(at, other) => match loads.swap_remove(at % loads.len()) {
+                (token, scans, None) => {
+                    let rows = LoadedRows::read_by(engine, |loader| scans.iter().for_each(|scan| scan.load(loader)));
+                    loads.push((token, scans, Some(rows)));
+                }
+                (token, scans, Some(rows)) => {
+                    store.end_load(token, rows);
+                    for key in 0..KEYS {
+                        assert_eq!(
+                            store.get(Space::Rows, &[key]),
+                            plain.get(Space::Rows, &[key]),
+                            "key {key}"
+                        );
+                    }
+                    for scan in scans.into_iter().chain([other]) {
+                        assert_eq!(scan.of(&store), scan.of(&plain), "{scan:?}");
+                    }
+                }
+            },
+        }
+        store.end_step();
+    }
+}
+
+#[test]
+fn reads_see_the_newest_writes_however_old_their_load_is() {
+    let scratch = Scratch::new("buffered");
+    let engine = scratch.open(Options::default());
+    proptest!(|(actions in prop::collection::vec(action(), 1..80))| play(&engine, actions));
+}
+
+/// Drops the files of a directory from the page cache.
+fn evict(directory: &Path) {
+    for entry in std::fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            evict(&path);
+        } else if let Ok(file) = File::open(&path) {
+            file.sync_all().expect("synced");
+            fadvise(&file, 0, None, Advice::DontNeed).expect("advised");
+        }
+    }
+}
+
+/// This also shows that fjall still reads through the `pread` of the module `nowait`.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_row_that_is_in_no_cache_misses_and_is_then_read_from_the_disk() {
+    const ROWS: u16 = 4_000;
+    let scratch = Scratch::new("cold");
+    let mut engine = scratch.open(Options {
+        memtable_bytes_max: 1 << 10,
+        ..Options::default()
+    });
+    let mut batch = Batch::default();
+    (0..ROWS).for_each(|key| batch.put(Space::Rows, key.to_be_bytes().to_vec(), vec![7; 500]));
+    engine.write(batch);
+    let store = BufferedStore::new(engine.clone());
+    let key = 2_000_u16.to_be_bytes();
+    // The row is cached until its memtable is flushed.
+    let begun = std::time::Instant::now();
+    while if_cached(|| engine.get(Space::Rows, &key)).is_some() {
+        assert!(begun.elapsed().as_secs() < 60, "no read ever misses");
+        engine.enter_idle();
+        evict(&scratch.0);
+    }
+    let mut keys = Vec::new();
+    let scanned = store.scan(Space::Rows, &[], &[0xff], &mut |found, _| {
+        keys.push(u16::from_be_bytes([found[0], found[1]]));
+        Visit::Next
+    });
+    assert_eq!((scanned, keys), (Ok(()), (0..ROWS).collect()));
+    assert_eq!(engine.statistics().blocking_reads, 1);
+    assert_eq!(
+        if_cached(|| engine.get(Space::Rows, &key)),
+        Some(Ok(Some(vec![7; 500].into())))
+    );
+}
