@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: "a change of the members does not go on"
           do: "`holdfast cluster layout` says what it waits for; start that member, free its disk, or cancel the change"
+      - alert: HoldfastDiskStalled
+        expr: max by (job) (holdfast_health_finding{kind="disk_stalled"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "disk reads hang on a node, so requests depend on the other copies"
+          do: "`holdfast cluster status` names the nodes; check the disk and the kernel's log there; if the disk does not recover, stop that node and replace the disk"
       - alert: HoldfastDiskFull
         expr: max by (job) (holdfast_health_finding{kind="disk_full"}) == 1
         for: 1m

@@ -6,6 +6,7 @@ other members held the node down. The reads here hang until the test releases th
 
 import random
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -31,6 +32,7 @@ HANG_S = 8
 CACHED_GET_S_MAX = 30
 # A node gives a read up after this time, and answers 503.
 DEADLINE_S = 20
+STALLED = 'holdfast_health_finding{kind="disk_stalled"}'
 
 
 def body(key, version=0):
@@ -47,10 +49,22 @@ def disk(work):
 
 
 @pytest.fixture
-def nodes(binary, disk):
+def cluster(binary, disk):
+    with running(binary, disk.path, nodes=NODES) as started:
+        yield started
+
+
+@pytest.fixture
+def nodes(cluster):
     """A client for each node."""
-    with running(binary, disk.path, nodes=NODES) as cluster:
-        yield [cluster.s3(endpoint) for endpoint in cluster.s3_endpoints]
+    return [cluster.s3(endpoint) for endpoint in cluster.s3_endpoints]
+
+
+def metrics(cluster):
+    """The value of each series of the first node."""
+    with urllib.request.urlopen(cluster.rest_endpoints[0] + "/metrics", timeout=CACHED_GET_S_MAX) as answer:
+        lines = [line.rpartition(" ") for line in answer.read().decode().splitlines() if line and not line.startswith("#")]
+    return {series: float(value) for series, _, value in lines}
 
 
 def nodes_that_read(disk):
@@ -102,7 +116,7 @@ def patiently(request, s3, key):
         request(s3, key)
 
 
-def test_cached_gets_and_gossip_go_on_while_reads_hang(disk, nodes):
+def test_cached_gets_and_gossip_go_on_while_reads_hang(disk, cluster, nodes):
     nodes[0].create_bucket(Bucket=BUCKET)
     for key in SIZES:
         nodes[0].put_object(Bucket=BUCKET, Key=key, Body=body(key), Metadata=METADATA)
@@ -131,11 +145,16 @@ def test_cached_gets_and_gossip_go_on_while_reads_hang(disk, nodes):
             except TimeoutError:
                 pytest.fail("a get of a cached object waits for the reads of other requests")
             time.sleep(0.2)
+        until(lambda: metrics(cluster)[STALLED] == 1)
+        hanging = metrics(cluster)
+        assert hanging["holdfast_store_loads_from_disk_total"] >= hanging["holdfast_store_loads_waiting"] > 0
+        assert hanging["holdfast_store_longest_load_wait_seconds"] > 0
         for kind, futures in waiting.items():
             assert not all(future.done() and not future.exception() for future in futures), f"no request for {kind}/ needed the disk"
 
     for future in (future for futures in waiting.values() for future in futures):
         future.result()
+    until(lambda: metrics(cluster)[STALLED] == 0)
     for number in range(COLD):
         get(nodes[number % NODES], f"overwritten/{number}", version=1)
     for node in range(NODES):

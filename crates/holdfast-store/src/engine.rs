@@ -74,6 +74,8 @@ pub struct Statistics {
     pub loads_from_disk: u64,
     /// Reads of rows that waited for the disk while they held the core's lock. Should stay near 0.
     pub blocking_reads: u64,
+    pub cache_used_bytes: u64,
+    pub cache_size_bytes: u64,
 }
 
 impl Engine {
@@ -234,6 +236,8 @@ impl Engine {
             write_stalls: self.shared.rows.stall_count(),
             loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
             blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
+            cache_used_bytes: self.shared.rows.block_cache().size(),
+            cache_size_bytes: self.shared.rows.block_cache().capacity(),
         }
     }
 
@@ -260,7 +264,7 @@ impl Engine {
     }
 
     /// Releases the memory that only makes answers faster. Call this when the node is idle, and
-    /// then have the allocator return the memory to the system.
+    /// then have the allocator return the memory to the system. Blocks while it frees every cached block.
     pub fn enter_idle(&self) {
         self.shared.rows.empty_cache();
         self.shared.appender.enter_idle();

@@ -28,8 +28,8 @@ impl DiskGauge {
         self.space.is_full()
     }
 
-    /// The size of rows and chunks, without the holes of removed chunks. This looks at every
-    /// segment file.
+    /// The size of rows and chunks, without the holes of removed chunks. Blocks, because it
+    /// reads the metadata of every segment file.
     #[must_use]
     pub fn stored_bytes(&self) -> Option<u64> {
         let segments = std::fs::read_dir(&self.space.path).ok()?;

@@ -17,6 +17,9 @@ pub struct Options {
     pub segment_bytes_max: u64,
     /// Size of the block cache of all keyspaces. Small, because there is a page cache behind it.
     pub block_cache_bytes: u64,
+    /// Files of rows and small bodies that stay open, at least 10. A read of any other file must open
+    /// it first, which may wait for the disk.
+    pub table_files_max: usize,
     /// Size at which the largest keyspaces (rows and bodies) flush their newest writes from memory
     /// to disk.
     pub memtable_bytes_max: u64,
@@ -52,6 +55,7 @@ impl Default for Options {
             ballast: false,
             segment_bytes_max: 256 << 20,
             block_cache_bytes: 8 << 20,
+            table_files_max: 300,
             memtable_bytes_max: 16 << 20,
             chunk_queue_bytes_max: 256 << 20,
             read_queue_count_max: 4096,

@@ -306,13 +306,18 @@ impl RowStore {
         self.keyspaces.iter().map(bytes).sum()
     }
 
-    /// Empties the block cache. That takes some milliseconds, and a node becomes idle after every
+    /// Empties the block cache. That takes milliseconds or more, and a node becomes idle after every
     /// comparison, of which most read nothing. So this does nothing unless something was read.
     pub(crate) fn empty_cache(&self) {
         if !self.cached.swap(false, Ordering::Relaxed) {
             return;
         }
-        cache::empty(&self.keyspace(KeyspaceId::Marks).tree.tree_config().cache);
+        cache::empty(self.block_cache());
+    }
+
+    /// All keyspaces share one cache.
+    pub(crate) fn block_cache(&self) -> &lsm_tree::Cache {
+        &self.keyspace(KeyspaceId::Marks).tree.tree_config().cache
     }
 
     /// Only reads fill the cache. Flushes and compactions do not use it.

@@ -36,6 +36,7 @@ pub fn finding_kinds() -> Object {
         "certificate_expired",
         "master_key_file_changed",
         "node_down",
+        "disk_stalled",
         "disk_full",
         "change_stuck",
         "refilling",

@@ -33,7 +33,8 @@ pub struct RuntimeConfig {
     pub join_secret_file: Option<JoinSecretFile>,
     /// Called when the node must stop.
     pub on_stop: Box<dyn Fn(StopReason) + Send + Sync>,
-    /// Called each time the node becomes idle: no input for some seconds, and nothing in flight.
+    /// Called each time the node becomes idle: no input for some seconds, and nothing in flight. It runs
+    /// on a blocking thread of the runtime.
     pub on_idle: Box<dyn Fn() + Send + Sync>,
 }
 

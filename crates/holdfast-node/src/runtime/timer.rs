@@ -113,9 +113,12 @@ pub(super) async fn run(inner: Weak<Inner>) {
             idle_check_us = None;
             is_idle = !node.timer.has_activity.swap(false, Ordering::AcqRel);
             if is_idle {
-                buffers::release();
-                node.engine.enter_idle();
-                (node.on_idle)();
+                // Freeing a large cache takes too long for the task that keeps the core's time.
+                tokio::task::spawn_blocking(move || {
+                    buffers::release();
+                    node.engine.enter_idle();
+                    (node.on_idle)();
+                });
             }
             continue;
         }

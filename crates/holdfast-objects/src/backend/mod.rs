@@ -121,7 +121,7 @@ impl Backend {
     fn ready_to_decrypt(&self) -> Result<(), NotReady> {
         let is_avoided = self.server.node().is_some()
             && !self.keyring.is_missed_widely.load(Ordering::Relaxed)
-            && self.keyring.report().state == MasterKeyState::Missing;
+            && self.keyring.last_report().state == MasterKeyState::Missing;
         if is_avoided { Err(NotReady::NoMasterKey) } else { Ok(()) }
     }
 

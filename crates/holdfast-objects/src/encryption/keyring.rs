@@ -45,6 +45,7 @@ pub struct EncryptionKeys {
     client: ClusterClient,
     master_file: Option<PathBuf>,
     known: Mutex<KnownKeys>,
+    last_report: Mutex<Option<MasterKeyReport>>,
     /// Whether most other nodes lack the master key too, as far as this node has asked them.
     pub is_missed_widely: AtomicBool,
     has_warned_of_unsigned: AtomicBool,
@@ -65,6 +66,7 @@ impl EncryptionKeys {
             client,
             master_file,
             known: Mutex::default(),
+            last_report: Mutex::default(),
             is_missed_widely: AtomicBool::new(false),
             has_warned_of_unsigned: AtomicBool::new(false),
         }
@@ -137,6 +139,7 @@ impl EncryptionKeys {
     }
 
     /// Tries the file as it is now. This also unwraps the keys, so that they survive a loss of the file.
+    /// Blocks if there is a file.
     pub fn report(&self) -> MasterKeyReport {
         let in_registry = self.client.registry().setting(CLUSTER_KEYS).cloned();
         let stored = in_registry.or_else(|| self.known.lock().last_read.clone());
@@ -152,11 +155,18 @@ impl EncryptionKeys {
             _ if is_file_fit => MasterKeyState::Usable,
             _ => MasterKeyState::FileChanged,
         };
-        MasterKeyReport {
+        let report = MasterKeyReport {
             state,
             first: first.map(MasterKey::fingerprint),
             is_new: first.is_some_and(|first| !opens(first)),
-        }
+        };
+        self.last_report.lock().insert(report).clone()
+    }
+
+    /// The last result of [`Self::report`], for callers that must not wait for the file. A server polls that.
+    pub fn last_report(&self) -> MasterKeyReport {
+        let last = self.last_report.lock().clone().filter(|_| self.has_file());
+        last.unwrap_or_else(|| self.report())
     }
 
     /// Returns the setting afterwards, and false if another change came first.

@@ -411,7 +411,7 @@ impl NodeControl for MemoryNode {
 
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
         let core = self.core.lock();
-        core.node.orphans(&core.store).ok()
+        holdfast_core::node::count_orphans(&core.node.registry(), &core.store).ok()
     }
 
     fn chunk_homes(&self, _: &Bucket, _: ChunkId) -> Vec<NodeId> {

@@ -94,7 +94,7 @@ pub trait NodeControl: Send + Sync {
     fn repair_report(&self) -> RepairReport;
     /// What this node has done in Paxos rounds since its start.
     fn rounds(&self) -> RoundStats;
-    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read.
+    /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read. Blocks.
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
     /// Frees the space of deleted bodies without waiting for their readers. Returns about how long that takes, in
     /// milliseconds.

@@ -6,9 +6,12 @@
 //! 4 KiB, an idle node had 38 MB of anonymous memory: 10 were the cache, and 15 were kept in use by
 //! it.
 //!
+//! Those fillers are then made weightless. Otherwise they would keep the four fifths of the cache that
+//! are reserved for hot blocks, and a working set above one fifth would hardly ever be cached again.
+//!
 //! **Weak**: this uses public functions that are not promised to stay. If a later version lacks
-//! them, this does not compile. If it weighs blocks in another way, the test below fails, and the
-//! only harm is memory.
+//! them, this does not compile. If it weighs blocks in another way, the tests below fail, and the
+//! only harm is memory. The cache's own index keeps the size that it had when the cache was fullest.
 
 use lsm_tree::table::block::{BlockType, Header};
 use lsm_tree::table::{Block, BlockOffset, GlobalTableId};
@@ -25,23 +28,29 @@ const PASSES: u64 = 4;
 const NO_TREE: u64 = u64::MAX;
 
 pub(super) fn empty(cache: &Cache) {
-    let block = Block {
+    let table = GlobalTableId::from((NO_TREE, 0));
+    let offsets = || (0..PASSES * WEIGHT_PARTS).map(BlockOffset);
+    let heavy = filler(u32::try_from(cache.capacity() / WEIGHT_PARTS).unwrap_or(u32::MAX));
+    for offset in offsets() {
+        cache.insert_block(table, offset, heavy.clone());
+        // The cache prefers blocks that were requested again.
+        let _ = cache.get_block(table, offset);
+    }
+    for offset in offsets().filter(|offset| cache.get_block(table, *offset).is_some()) {
+        cache.insert_block(table, offset, filler(0));
+    }
+}
+
+/// An empty block that claims to have this size.
+fn filler(claimed_bytes: u32) -> Block {
+    Block {
         header: Header {
             block_type: BlockType::Data,
             checksum: Checksum::from_raw(0),
             data_length: 0,
-            uncompressed_length: (cache.capacity() / WEIGHT_PARTS) as u32,
+            uncompressed_length: claimed_bytes,
         },
         data: Slice::empty(),
-    };
-    let table = GlobalTableId::from((NO_TREE, 0));
-    for at in 0..PASSES * WEIGHT_PARTS {
-        // The cache prefers blocks that were requested again.
-        for _ in 0..2 {
-            if cache.get_block(table, BlockOffset(at)).is_none() {
-                cache.insert_block(table, BlockOffset(at), block.clone());
-            }
-        }
     }
 }
 
@@ -49,37 +58,44 @@ pub(super) fn empty(cache: &Cache) {
 mod tests {
     use super::*;
 
-    fn block(bytes: usize) -> Block {
-        Block {
-            header: Header {
-                block_type: BlockType::Data,
-                checksum: Checksum::from_raw(0),
-                data_length: bytes as u32,
-                uncompressed_length: bytes as u32,
-            },
-            data: Slice::from(vec![7; bytes]),
+    const BLOCK_BYTES: u32 = 4_096;
+
+    /// Reads blocks in order as lsm-tree does, and counts the hits. The blocks take no memory.
+    fn read(cache: &Cache, table: u64, blocks: u64) -> u64 {
+        let (table, mut hits) = (GlobalTableId::from((1, table)), 0);
+        for offset in (0..blocks).map(BlockOffset) {
+            match cache.get_block(table, offset) {
+                Some(_) => hits += 1,
+                None => cache.insert_block(table, offset, filler(BLOCK_BYTES)),
+            }
         }
+        hits
     }
 
     #[test]
     fn nothing_stays_not_even_what_was_often_asked_for() {
-        const BLOCKS: u64 = 4_000;
-        let cache = Cache::with_capacity_bytes(8 << 20);
-        let table = GlobalTableId::from((1, 2));
-        let count = |cache: &Cache| {
-            let there = |at: &u64| cache.get_block(table, BlockOffset(*at)).is_some();
-            (0..BLOCKS).filter(there).count()
-        };
-        for pass in 0..3 {
-            for at in 0..BLOCKS {
-                cache.insert_block(table, BlockOffset(at), block(4_096));
+        for (capacity, rounds) in [(8 << 20, 4), (2 << 30, 2)] {
+            let cache = Cache::with_capacity_bytes(capacity);
+            let blocks = capacity / u64::from(BLOCK_BYTES);
+            for table in 0..rounds {
+                let hits = [(); 3].map(|()| read(&cache, table, blocks));
+                assert!(hits[2] > blocks / 2, "{capacity} bytes, round {table}: {hits:?} hits");
+                empty(&cache);
+                let size = cache.size();
+                assert!(size < 256 << 10, "{capacity} bytes, round {table}: {size} are left");
             }
-            for _ in 0..5 {
-                assert!(count(&cache) > 1_000, "pass {pass}: it caches");
-            }
+        }
+    }
+
+    /// The fillers once kept their weight, and left only a fifth of the cache to a scan that was repeated.
+    #[test]
+    fn an_emptied_cache_has_all_its_room_again() {
+        const BLOCKS: u64 = 40_000;
+        let cache = Cache::with_capacity_bytes(2 * BLOCKS * u64::from(BLOCK_BYTES));
+        for round in 0..3 {
             empty(&cache);
-            let left = count(&cache);
-            assert!(left < 20, "pass {pass}: {left} blocks of {BLOCKS} are still there");
+            assert_eq!(read(&cache, 0, BLOCKS), 0, "round {round}");
+            assert_eq!(read(&cache, 0, BLOCKS), BLOCKS, "round {round}");
         }
     }
 }

@@ -31,14 +31,13 @@ const JOURNALS_BYTES_MAX: u64 = 192 << 20;
 /// as a fifth of all bodies, and a merge that finds the disk full stops the store. A smaller share
 /// would leave dead bodies in small stores: of ten such files, one is rewritten.
 pub(super) const RENEWED_AT_ONCE: f32 = 0.1;
-const OPEN_FILES_MAX: usize = 300;
 
 pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Database, [Keyspace; KeyspaceId::COUNT])> {
     let database = Database::builder(directory)
         .cache_size(options.block_cache_bytes)
         .worker_threads(WORKER_THREADS)
         .max_journaling_size(JOURNALS_BYTES_MAX)
-        .max_cached_files(Some(OPEN_FILES_MAX))
+        .max_cached_files(Some(options.table_files_max))
         .with_compaction_filter_factories(IdleCallback::when_marks_are_compacted(options.on_idle))
         .open()?;
     let mut keyspaces = Vec::with_capacity(KeyspaceId::COUNT);

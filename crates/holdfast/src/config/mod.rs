@@ -110,6 +110,8 @@ pub struct ServerConfig {
     pub connections_max: Option<u64>,
     /// `None`: chosen by what the machine allows.
     pub body_memory_bytes: Option<u64>,
+    /// `None`: chosen by what the machine allows.
+    pub cache_memory_bytes: Option<u64>,
     /// How long requests are still accepted after SIGTERM.
     pub shutdown_delay: Duration,
     pub log_format: LogFormat,

@@ -96,6 +96,7 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         upkeep: upkeep(&settings),
         connections_max: settings.connections_max.map(|connections| connections.max(1)),
         body_memory_bytes: settings.body_memory.map(|memory| memory.0),
+        cache_memory_bytes: settings.cache_memory.map(|memory| memory.0),
         shutdown_delay: settings.shutdown_delay_s.map_or(SHUTDOWN_DELAY, Duration::from_secs),
         log_format: settings.log_format.unwrap_or_else(default_log_format),
         log: settings.log.clone().unwrap_or_else(|| "info".to_owned()),

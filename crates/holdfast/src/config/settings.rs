@@ -330,6 +330,10 @@ pub struct NodeSettings {
     /// machine's, 64MiB to 2GiB]
     #[arg(long, env = "HOLDFAST_BODY_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub body_memory: Option<ByteSize>,
+    /// Memory for the cache of metadata and small objects, for example 256MiB [default: 1/128 of the
+    /// machine's, 8MiB to 2GiB]
+    #[arg(long, env = "HOLDFAST_CACHE_MEMORY", value_name = "SIZE", help_heading = "Limits")]
+    pub cache_memory: Option<ByteSize>,
     /// Seconds after SIGTERM for which /health/ready answers 503 while requests are still served
     /// [default: 5]
     ///
@@ -431,6 +435,7 @@ impl NodeSettings {
             scrub_every_s: self.scrub_every_s.or(other.scrub_every_s),
             connections_max: self.connections_max.or(other.connections_max),
             body_memory: self.body_memory.or(other.body_memory),
+            cache_memory: self.cache_memory.or(other.cache_memory),
             shutdown_delay_s: self.shutdown_delay_s.or(other.shutdown_delay_s),
             message_life_ms: self.message_life_ms.or(other.message_life_ms),
             commit_within_s: self.commit_within_s.or(other.commit_within_s),

@@ -70,6 +70,10 @@ fn text(config: &ServerConfig) -> String {
             "body_memory",
             config.body_memory_bytes.map_or_else(chosen_at_start, bytes),
         ),
+        (
+            "cache_memory",
+            config.cache_memory_bytes.map_or_else(chosen_at_start, bytes),
+        ),
         ("shutdown_delay_s", config.shutdown_delay.as_secs().to_string()),
         (
             "admin_token",

@@ -1,5 +1,5 @@
-//! Chooses how many connections and how much memory clients may use. The rest stays free for the
-//! store, for other nodes, and for an operator who looks for a problem.
+//! Chooses how many connections and how much memory clients may use, and what is kept from them
+//! for the store. The rest stays free for other nodes, and for an operator who looks for a problem.
 //!
 //! The limits follow from the open files and the memory that this process may have, and are chosen
 //! once, at the start. docs/reference/limits.md says what a client meets at each.
@@ -18,8 +18,13 @@ const CONNECTIONS_MIN: u64 = 64;
 /// Memory that a connection may take before the client is known: the largest buffer for the head of
 /// a request, and its task.
 const CONNECTION_BYTES: u64 = 512 << 10;
-/// Files for the store, the listeners, handshakes of nodes, and connections that are being refused.
-const FILES_KEPT: u64 = 1_280;
+/// Files for the store's segments and journals, the listeners, handshakes of nodes, and connections
+/// that are being refused.
+const FILES_KEPT: u64 = 980;
+/// The store's tables may take one part in so many of the open files.
+const TABLE_FILES_SHARE: u64 = 16;
+/// Tables that stay open. Ten million objects of 4 KiB make about 700.
+const TABLE_FILES: std::ops::RangeInclusive<u64> = 300..=16_384;
 /// Files for each other node: connections in both directions, for small and large messages, of the
 /// present session and of one that is ending.
 const FILES_PER_MEMBER: u64 = 24;
@@ -29,6 +34,11 @@ const MEMBERS_ASSUMED: u64 = 32;
 const SHARE: u64 = 4;
 /// Memory for bodies, unless it is set.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=2 << 30;
+/// The block cache takes one part in so many of the memory. That is little, because the page cache
+/// is behind it.
+const CACHE_SHARE: u64 = 128;
+/// Memory for the block cache, unless it is set.
+const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
 /// Assumed where the system does not say how much memory there is.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
 
@@ -38,6 +48,24 @@ pub struct ClientLimits {
     pub connections_max: usize,
     /// Memory for request and response bodies.
     pub body_bytes_max: u64,
+    pub store: StoreLimits,
+}
+
+/// What is kept from clients for the store of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoreLimits {
+    pub cache_bytes: u64,
+    pub table_files_max: usize,
+}
+
+impl StoreLimits {
+    pub fn log(self) {
+        info!(
+            cache_mib = self.cache_bytes >> 20,
+            table_files_max = self.table_files_max,
+            "what the store may take"
+        );
+    }
 }
 
 /// What the system lets this process have.
@@ -56,6 +84,10 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     let bounds = ClientLimits {
         connections_max: connections(machine, config.connections_max, FILES_PER_MEMBER * MEMBERS_ASSUMED),
         body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine)),
+        store: StoreLimits {
+            cache_bytes: config.cache_memory_bytes.unwrap_or_else(|| cache_bytes(machine)),
+            table_files_max: table_files(machine) as usize,
+        },
     };
     if config
         .connections_max
@@ -79,7 +111,7 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
 
 fn connections(machine: ProcessLimits, configured: Option<u64>, files_of_members: u64) -> usize {
     // With few files in all, half of them are kept.
-    let kept = (FILES_KEPT + files_of_members).min(machine.files_max / 2);
+    let kept = (FILES_KEPT + table_files(machine) + files_of_members).min(machine.files_max / 2);
     let by_files = machine.files_max.saturating_sub(kept);
     let by_memory = (machine.memory_bytes / SHARE / CONNECTION_BYTES).max(CONNECTIONS_MIN);
     let connections = configured
@@ -91,6 +123,14 @@ fn connections(machine: ProcessLimits, configured: Option<u64>, files_of_members
 
 fn body_bytes(machine: ProcessLimits) -> u64 {
     (machine.memory_bytes / SHARE).clamp(*BODY_BYTES.start(), *BODY_BYTES.end())
+}
+
+fn cache_bytes(machine: ProcessLimits) -> u64 {
+    (machine.memory_bytes / CACHE_SHARE).clamp(*CACHE_BYTES.start(), *CACHE_BYTES.end())
+}
+
+fn table_files(machine: ProcessLimits) -> u64 {
+    (machine.files_max / TABLE_FILES_SHARE).clamp(*TABLE_FILES.start(), *TABLE_FILES.end())
 }
 
 /// Memory that this process may use: that of the machine or of its control group, whichever is
@@ -170,6 +210,25 @@ mod tests {
         assert_eq!(body_bytes(machine(0, 4 * GIB)), GIB);
         assert_eq!(body_bytes(machine(0, GIB / 8)), 64 << 20);
         assert_eq!(body_bytes(machine(0, 512 * GIB)), 2 * GIB);
+    }
+
+    #[test]
+    fn the_cache_grows_with_the_memory_within_reason() {
+        assert_eq!(cache_bytes(machine(0, 8 * GIB)), 64 << 20);
+        assert_eq!(cache_bytes(machine(0, GIB / 2)), 8 << 20);
+        assert_eq!(cache_bytes(machine(0, 1_024 * GIB)), 2 * GIB);
+    }
+
+    #[test]
+    fn open_tables_grow_with_the_files_and_connections_leave_them_free() {
+        assert_eq!(table_files(machine(1_024, 0)), 300);
+        assert_eq!(table_files(machine(65_536, 0)), 4_096);
+        assert_eq!(table_files(machine(u64::MAX, 0)), 16_384);
+        for files_max in [4_096, 8_192, 65_536, 1 << 20] {
+            let machine = machine(files_max, 8 * GIB);
+            let taken = connections(machine, Some(u64::MAX), 768) as u64 + table_files(machine);
+            assert_eq!(files_max - taken, FILES_KEPT + 768, "of {files_max} files");
+        }
     }
 
     #[test]

@@ -100,6 +100,7 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
     let listener = ports::open(&config).await?;
     let data_dir = DataDir::open(&config.data)?;
     info!(version = env!("CARGO_PKG_VERSION"), data = %data_dir.path().display(), name = config.name, "Holdfast starts");
+    limits.store.log();
     warnings::log(&config);
     let identity = match NodeIdentity::load(data_dir.path())? {
         Some(identity) => {
@@ -193,6 +194,8 @@ fn runtime_config(
             unsafe_no_sync: config.unsafe_no_sync,
             on_idle: allocator::release,
             ballast: true,
+            block_cache_bytes: limits.store.cache_bytes,
+            table_files_max: limits.store.table_files_max,
             ..Options::default()
         },
         gc: config.forgetting,
@@ -206,7 +209,11 @@ fn runtime_config(
         on_stop: Box::new(move |why| {
             let _ = end.send(Some(why));
         }),
-        on_idle: Box::new(allocator::release_all),
+        on_idle: Box::new(|| {
+            // This thread has freed the cache, and is not one of the runtime's workers.
+            allocator::release();
+            allocator::release_all();
+        }),
     }
 }
 

@@ -6,7 +6,6 @@ use holdfast_client::types::repair::{OrphanCount, OrphanCounts, OrphanRemoved};
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::ReadFault;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::admin::orphans::deleted_bucket;
 use holdfast_objects::backend::Backend;
@@ -65,8 +64,9 @@ pub(crate) struct RecoveryQuery {
 pub(crate) async fn count(State(app): App, caller: By) -> ApiResult<SortedJson<OrphanCounts>> {
     caller.require_operator()?;
     let backend = &app.backend;
+    backend.require_node("orphans")?;
     let mut buckets = Vec::new();
-    for (id, count) in backend.require_node("orphans")?.orphans().ok_or(ReadFault::Damaged)? {
+    for (id, count) in app.orphans.count(backend).await? {
         let bucket = deleted_bucket(backend, id);
         buckets.push(OrphanCount {
             id: id.to_string(),

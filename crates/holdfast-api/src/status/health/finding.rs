@@ -43,6 +43,7 @@ pub(crate) enum FindingKind {
     CertificateExpired,
     MasterKeyFileChanged,
     NodeDown,
+    DiskStalled,
     DiskFull,
     ChangeStuck,
     Refilling,
@@ -74,6 +75,7 @@ impl FindingKind {
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
         Self::NodeDown,
+        Self::DiskStalled,
         Self::DiskFull,
         Self::ChangeStuck,
         Self::Refilling,
@@ -114,6 +116,7 @@ impl FindingKind {
             Self::MasterKeyMissing => "master_key_missing",
             Self::MasterKeyFileChanged => "master_key_file_changed",
             Self::NodeDown => "node_down",
+            Self::DiskStalled => "disk_stalled",
             Self::DiskFull => "disk_full",
             Self::ChangeStuck => "change_stuck",
             Self::Changing => "changing",
@@ -147,6 +150,7 @@ impl FindingKind {
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
             Self::MasterKeyFileChanged => "A master key file is lost.",
+            Self::DiskStalled => "A disk does not answer.",
             Self::DiskFull => "A disk is full.",
             Self::ChangeStuck => "A change is stuck.",
             Self::Refilling => "A disk is being refilled.",
@@ -197,6 +201,7 @@ impl FindingKind {
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged
             | Self::NodeDown
+            | Self::DiskStalled
             | Self::DiskFull
             | Self::ChangeStuck
             | Self::Refilling
@@ -227,6 +232,10 @@ impl FindingKind {
                  secret replace master-key`"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
+            Self::DiskStalled => {
+                "check the disk and the kernel's log there; if the disk does not recover, stop that node and replace \
+                 the disk"
+            }
             Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
                 "start the members that are down, and free space on full disks; else use `holdfast cluster remove` \

@@ -19,6 +19,7 @@ mod members;
 mod moves;
 mod refill;
 mod report;
+mod stalled_disk;
 #[cfg(test)]
 mod tests;
 
@@ -43,6 +44,7 @@ pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::raise_garbage_backlog;
 pub(crate) use losses::raise_losses;
 pub(crate) use report::{MemberReport, MoveReport, VERSION};
+pub(crate) use stalled_disk::raise_stalled_disk;
 
 /// Everything that the judgement depends on.
 pub(crate) struct ClusterHealth<'a> {

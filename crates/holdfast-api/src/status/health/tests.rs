@@ -425,6 +425,26 @@ fn a_node_that_has_returned_is_named_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_disk_whose_reads_hang_is_a_finding_although_its_node_is_up() {
+    let (mut story, conditions) = (Story::of(3), MemberConditions::default());
+    let report = |story: &mut Story, waited_s| {
+        super::raise_stalled_disk(&conditions, std::time::Duration::from_secs(waited_s));
+        story.report(2).conditions = conditions.all();
+    };
+    report(&mut story, 4);
+    story.says(Good, Ok, WELL);
+    report(&mut story, 12);
+    story.says(
+        Warning,
+        Degraded,
+        "Disk reads hang on node-2: the oldest has waited for 12 s. Requests use the other copies, and fail if too \
+         few of those answer. All 3 nodes up.",
+    );
+    report(&mut story, 0);
+    story.says(Good, Ok, WELL);
+}
+
+#[test]
 fn a_condition_of_one_member_is_a_finding_until_it_is_cleared() {
     let (mut story, conditions) = (Story::of(3), MemberConditions::default());
     assert!(conditions.raise(FindingKind::EventsWaiting.name(), 1, "mail"));

@@ -14,6 +14,7 @@ use holdfast_objects::server::{ClusterView, MemberStatus};
 use tracing::{error, info};
 
 use super::WatchState;
+use crate::status::disk_reading::READ_WITHIN;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// A gateway must poll the cluster for the wrapped keys. The interval is long, so that an unused cluster
@@ -31,12 +32,14 @@ pub(super) async fn run(state: Arc<WatchState>) {
     let (mut logged, mut read_at) = (MasterKeyState::Usable, None::<Instant>);
     let mut last = None;
     loop {
-        let mut report = keyring.report();
+        state.read_master_key_file().await;
+        let mut report = keyring.last_report();
         // The file may have changed for a replacement that this gateway has not seen yet.
         let is_due = last.as_ref() != Some(&report) || read_at.is_none_or(|at| at.elapsed() >= GATEWAY_READS_EVERY);
         if node.is_none() && is_due {
             read_at = keyring.refresh().await.ok().map(|()| Instant::now());
-            report = keyring.report();
+            state.read_master_key_file().await;
+            report = keyring.last_report();
         }
         let now = last.insert(report).state;
         if std::mem::replace(&mut logged, now) != now {
@@ -74,6 +77,15 @@ fn log(state: MasterKeyState) {
 }
 
 impl WatchState {
+    /// Brings the keyring's last report up to date.
+    pub(super) async fn read_master_key_file(&self) {
+        if self.backend.keyring.has_file() {
+            let backend = Arc::clone(&self.backend);
+            let read = move || drop(backend.keyring.report());
+            self.master_key_file.fresh(Duration::ZERO, READ_WITHIN, read).await;
+        }
+    }
+
     /// Collects the members' reports on their master keys. None is older than this call.
     pub(crate) async fn fresh_master_keys(&self) -> Vec<(MemberStatus, Option<MasterKeyReport>)> {
         let (view, began) = (&self.backend.server.view(), Instant::now());
@@ -93,7 +105,7 @@ impl WatchState {
     fn master_keys<'a>(&self, view: &'a ClusterView, since: Option<Instant>) -> Vec<MemberKey<'a>> {
         let keys = view.members.iter().map(|member| {
             let report = if member.id == view.node {
-                Some(self.backend.keyring.report())
+                Some(self.backend.keyring.last_report())
             } else {
                 let report = self.report_of(member.id, since).filter(|_| member.up);
                 report.and_then(|report| report.master_key)

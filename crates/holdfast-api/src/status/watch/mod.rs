@@ -28,6 +28,7 @@ use serde_json::Value;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::task::AbortHandle;
 
+use super::disk_reading::DiskReading;
 use super::event_json::EventFormatter;
 use crate::console::Sessions;
 use crate::http::TlsReloader;
@@ -67,6 +68,9 @@ pub(crate) struct WatchState {
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
     report_arrived: watch::Sender<()>,
+    store_size: DiskReading<Option<u64>>,
+    /// The keyring keeps the result.
+    master_key_file: DiskReading<()>,
     tls: Option<TlsReloader>,
     wake: Notify,
     began: Instant,
@@ -80,6 +84,8 @@ impl ClusterWatch {
             frames: Mutex::new(Some(broadcast::Sender::new(FRAMES_KEPT_MAX))),
             reports: Mutex::new(PeerReports::default()),
             report_arrived: watch::Sender::new(()),
+            store_size: DiskReading::default(),
+            master_key_file: DiskReading::default(),
             tls,
             wake: Notify::new(),
             began: Instant::now(),

@@ -4,6 +4,7 @@
 //! cluster. So an idle cluster sends none. If a datagram is lost, the member's last report counts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_core::types::ids::NodeId;
@@ -16,7 +17,10 @@ use super::WatchState;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
 use super::stats::most_owed;
-use crate::status::health::{ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses};
+use crate::status::disk_reading::READ_WITHIN;
+use crate::status::health::{
+    ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_stalled_disk,
+};
 use crate::status::layout_change::named_buckets;
 
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
@@ -29,6 +33,8 @@ const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 /// After a preview has asked for sizes, reports include the size of the store for this long.
 const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
+/// An older size of the store is not reported. It is from an earlier preview, or the disk hangs.
+const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
 /// Limits the members that a report lists as not caught up, because it must fit into one datagram.
 const NOT_CAUGHT_UP_MAX: usize = 8;
 
@@ -73,9 +79,10 @@ impl WatchState {
         if self.backend.server.node().is_none() {
             // A gateway reports only on itself. After a timeout, it judges its key by what it read last.
             let _ = tokio::time::timeout(ANSWERS_WITHIN, self.backend.keyring.refresh()).await;
-            return;
+            return self.read_master_key_file().await;
         }
         let asked_at = self.ask_for_reports();
+        self.read_for_report(view).await;
         let has_answered = |member: &MemberStatus| {
             self.reports()
                 .members
@@ -92,7 +99,12 @@ impl WatchState {
     /// The health of the cluster, by the reports that have arrived.
     pub(super) fn health(&self, view: &ClusterView) -> HealthSummary {
         let Some(node) = self.backend.server.node() else {
-            return HealthSummary::of_gateway(view, self.certificate(), self.backend.keyring.report().state, unix_ms());
+            return HealthSummary::of_gateway(
+                view,
+                self.certificate(),
+                self.backend.keyring.last_report().state,
+                unix_ms(),
+            );
         };
         let mut reports = BTreeMap::from([(view.node, self.own_report(node, view))]);
         for member in &view.members {
@@ -142,17 +154,32 @@ impl WatchState {
         self.send_datagram(None, &WatchMessage::SizeWanted.encode());
     }
 
-    pub(super) fn send_size(&self, to: NodeId) {
+    pub(super) fn send_size(self: &Arc<Self>, to: NodeId) {
         self.reports().members.size_wanted_at = Some(Instant::now());
         self.send_report(Some(to));
     }
 
-    /// Sends this node's report to one member, or to all.
-    pub(super) fn send_report(&self, to: Option<NodeId>) {
-        if let Some(node) = self.backend.server.node() {
-            let report = self.own_report(node, &self.backend.server.view());
-            node.send_datagram(to, &WatchMessage::Report(Box::new(report)).encode());
+    /// Sends this node's report to one member, or to all, once its figures are read.
+    pub(super) fn send_report(self: &Arc<Self>, to: Option<NodeId>) {
+        let state = Arc::clone(self);
+        tokio::spawn(async move {
+            if let Some(node) = state.backend.server.node() {
+                let view = state.backend.server.view();
+                state.read_for_report(&view).await;
+                let report = state.own_report(node, &view);
+                node.send_datagram(to, &WatchMessage::Report(Box::new(report)).encode());
+            }
+        });
+    }
+
+    /// Reads what this node's report needs of a disk. The report itself never waits, and takes the latest values.
+    pub(super) async fn read_for_report(&self, view: &ClusterView) {
+        let disk = self.backend.server.node().and_then(NodeControl::disk);
+        if let Some(disk) = disk.filter(|_| self.is_size_wanted(view)) {
+            let measure = move || disk.stored_bytes();
+            self.store_size.fresh(ASK_AGAIN_AFTER, READ_WITHIN, measure).await;
         }
+        self.read_master_key_file().await;
     }
 
     pub(super) fn receive_report(&self, from: NodeId, report: MemberReport) {
@@ -168,8 +195,10 @@ impl WatchState {
 
     fn own_report(&self, node: &dyn NodeControl, view: &ClusterView) -> MemberReport {
         let own = view.members.iter().find(|member| member.id == view.node);
-        let (stored_bytes, refill_bytes_per_s) = self.store_growth(node, view).unzip();
+        let (stored_bytes, refill_bytes_per_s) = self.store_growth(view).unzip();
         let scrub = view.checked.scrub;
+        let load_wait = node.running().map(|running| running.longest_load_wait());
+        raise_stalled_disk(&self.backend.conditions, load_wait.unwrap_or_default());
         // We read the layout first, so that the completion of one change is never attributed to the next.
         let (layout, progress) = (node.layout(), node.move_progress());
         let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
@@ -188,7 +217,7 @@ impl WatchState {
             stored_bytes,
             refill_bytes_per_s: refill_bytes_per_s.unwrap_or(0),
             certificate: self.certificate(),
-            master_key: Some(self.backend.keyring.report()),
+            master_key: Some(self.backend.keyring.last_report()),
             unsafe_no_sync: view.unsafe_no_sync,
             copies_lost: view.checked.copies_lost,
             unhealed: node.repair_report().unhealed,
@@ -203,29 +232,25 @@ impl WatchState {
         }
     }
 
-    /// The size of this node's store and its growth per second. Measuring visits every segment file, so it
-    /// is done only for a preview, and while some member refills its disk.
-    fn store_growth(&self, node: &dyn NodeControl, view: &ClusterView) -> Option<(u64, u64)> {
-        let is_wanted = self
-            .reports()
-            .members
-            .size_wanted_at
-            .is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR);
+    /// Measuring the store visits every segment file, so it is done only for a preview, and while some member
+    /// refills its disk.
+    fn is_size_wanted(&self, view: &ClusterView) -> bool {
+        let wanted_at = self.reports().members.size_wanted_at;
+        let is_filling = |member: &MemberStatus| member.up && view.trust_of(member) == Some(Trust::Filling);
+        wanted_at.is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR) || view.members.iter().any(is_filling)
+    }
+
+    /// The size of this node's store and its growth per second, if they are wanted.
+    fn store_growth(&self, view: &ClusterView) -> Option<(u64, u64)> {
+        let is_wanted = self.is_size_wanted(view);
         let sizes = &mut self.reports().members.store_sizes;
-        let known = sizes.take();
-        if !is_wanted
-            && !view
-                .members
-                .iter()
-                .any(|member| member.up && view.trust_of(member) == Some(Trust::Filling))
-        {
+        if !is_wanted {
+            *sizes = None;
             return None;
         }
-        let latest = match known {
-            Some([_, latest]) if latest.0.elapsed() < ASK_AGAIN_AFTER => latest,
-            _ => (Instant::now(), node.disk()?.stored_bytes()?),
-        };
-        let first = known.map_or(latest, |[first, _]| first);
+        let (at, bytes) = self.store_size.latest()?;
+        let latest = (at, bytes.filter(|_| at.elapsed() < SIZE_VALID_FOR)?);
+        let first = sizes.map_or(latest, |[first, _]| first);
         let [(since, before), (at, bytes)] = *sizes.insert([first, latest]);
         let growth = bytes.saturating_sub(before).checked_div((at - since).as_secs());
         Some((bytes, growth.unwrap_or(0)))

@@ -219,6 +219,8 @@ impl WatchTask {
         // The answers arrive before the next view.
         if is_listened_to && (self.ticks == 0 || self.ticks % STATS_EVERY == STATS_EVERY - 1) {
             self.state.ask_for_reports();
+            let state = Arc::clone(&self.state);
+            tokio::spawn(async move { state.read_for_report(&state.backend.server.view()).await });
         }
         let is_due = self.ticks.is_multiple_of(STATS_EVERY);
         if is_due || self.ticks == FIRST_STATS {

@@ -87,7 +87,7 @@ impl Seeds {
         for seed in &self.seeds {
             match seed {
                 Seed::Address(address) => seeds.push(address.clone()),
-                Seed::File(path) => match read(path, self.port) {
+                Seed::File(path) => match read_in_background(path, self.port).await {
                     Ok(more) => seeds.extend(more),
                     Err(error) => problems.push(error.to_string()),
                 },
@@ -146,6 +146,12 @@ pub fn same_address(one: &str, other: &str) -> bool {
         Some((host.trim_end_matches('.').to_ascii_lowercase(), port.to_owned()))
     };
     parts(one).is_some_and(|one| Some(one) == parts(other))
+}
+
+async fn read_in_background(path: &Path, port: u16) -> Result<Vec<String>, SettingsError> {
+    let file = path.to_owned();
+    let seeds = tokio::task::spawn_blocking(move || read(&file, port)).await;
+    seeds.unwrap_or_else(|error| Err(invalid(format!("{} was not read: {error}", path.display()))))
 }
 
 /// The seeds in a file: one in each line, with comments after `#`.

@@ -193,12 +193,16 @@ impl Admitter for AdmittingMember {
             .secret_file
             .as_ref()
             .filter(|file| file.admits_new_nodes || founding.is_some());
+        let secret = match secret_file.map(|file| file.path.clone()) {
+            Some(path) => tokio::task::spawn_blocking(move || SharedSecret::read(&path).ok()).await,
+            None => Ok(None),
+        };
         Ok(ProofKeys {
             cluster: node.identity().cluster,
             authority: node.authority_fingerprint(),
             founding_token: founding.map(|founding| founding.token_secret),
             tokens: valid_tokens(&node.join_key().await, unix_s()),
-            secret: secret_file.and_then(|file| SharedSecret::read(&file.path).ok()),
+            secret: secret.ok().flatten(),
             admits_by_secret: secret_file.is_some_and(|file| file.admits_new_nodes),
         })
     }

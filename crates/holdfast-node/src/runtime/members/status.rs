@@ -155,6 +155,25 @@ impl RunningNode {
         self.inner.engine.gauge()
     }
 
+    /// Counters of the store since its start.
+    #[must_use]
+    pub fn store_statistics(&self) -> holdfast_store::Statistics {
+        self.inner.engine.statistics()
+    }
+
+    /// How long the core's lock was held for inputs since the start.
+    #[must_use]
+    pub fn core_lock_held(&self) -> Duration {
+        self.inner.lock_core().held
+    }
+
+    /// How long the oldest load of rows has waited for the disk (rule Q5). Zero if none waits.
+    #[must_use]
+    pub fn longest_load_wait(&self) -> Duration {
+        let since_us = self.load().waiting_for_rows_since_us;
+        Duration::from_micros(since_us.map_or(0, |since_us| self.inner.mono_us().saturating_sub(since_us)))
+    }
+
     /// Progress of scrubs and comparisons.
     #[must_use]
     pub fn disk_health(&self) -> holdfast_core::types::scrub::DiskHealth {

@@ -6,6 +6,7 @@ mod layout;
 mod orphans;
 mod page;
 mod process;
+mod store;
 mod users;
 
 use std::time::Duration;
@@ -71,7 +72,10 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
             late.map_or(0, |late| late.count),
         );
         layout::write(&mut page, node);
-        app.orphans.write(&mut page, node);
+        if let Some(running) = node.running() {
+            store::write(&mut page, running);
+        }
+        app.orphans.write(&mut page, &app.backend).await;
         page.single(
             "holdfast_lost_objects",
             "Objects of the whole cluster that are known to lack a chunk on every node.",

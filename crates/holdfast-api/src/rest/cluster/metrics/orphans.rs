@@ -1,31 +1,49 @@
 //! The number of orphans on this node (rule B5).
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use holdfast_objects::server::NodeControl;
-use parking_lot::Mutex;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::request::{ObjectCount, ReadFault};
+use holdfast_objects::backend::Backend;
 
 use super::page::MetricsPage;
+use crate::status::disk_reading::{DiskReading, READ_WITHIN};
 
-/// How long a count is cached. Counting blocks the core while it reads a row for each index shard, and
-/// anybody may read the metrics as often as they like.
+/// How long a count is cached. Counting reads a row for each index shard, and anybody may read the
+/// metrics as often as they like.
 const COUNTED_EVERY: Duration = Duration::from_secs(10);
+/// How long an operator waits for a count: as long as for any other read.
+const COUNTED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The last count with its time. The count is `None` if the disk could not be read.
+type OrphansByBucket = BTreeMap<BucketId, ObjectCount>;
+
+/// The last count, which is `None` if the disk could not be read.
 #[derive(Default)]
-pub(crate) struct OrphanGauge(Mutex<Option<(Instant, Option<u64>)>>);
+pub(crate) struct OrphanGauge(DiskReading<Option<OrphansByBucket>>);
 
 impl OrphanGauge {
-    pub(crate) fn write(&self, page: &mut MetricsPage, node: &dyn NodeControl) {
-        let mut last = self.0.lock();
-        last.take_if(|(at, _)| at.elapsed() >= COUNTED_EVERY);
-        let count = || Some(node.orphans()?.values().map(|count| count.objects).sum());
-        if let (_, Some(objects)) = last.get_or_insert_with(|| (Instant::now(), count())) {
+    /// Counts the orphans now.
+    pub(crate) async fn count(&self, backend: &Arc<Backend>) -> Result<OrphansByBucket, ReadFault> {
+        let counted = self.0.fresh(Duration::ZERO, COUNTED_WITHIN, counter(backend)).await;
+        counted.ok_or(ReadFault::Overloaded)?.ok_or(ReadFault::Damaged)
+    }
+
+    /// While the disk is slow, the page has the last count, so that an alert does not end.
+    pub(crate) async fn write(&self, page: &mut MetricsPage, backend: &Arc<Backend>) {
+        self.0.fresh(COUNTED_EVERY, READ_WITHIN, counter(backend)).await;
+        if let Some((_, Some(orphans))) = self.0.latest() {
             page.single(
                 "holdfast_orphans",
                 "Objects on this node whose bucket is deleted.",
-                objects,
+                orphans.values().map(|count| count.objects).sum::<u64>(),
             );
         }
     }
+}
+
+fn counter(backend: &Arc<Backend>) -> impl FnOnce() -> Option<OrphansByBucket> + use<> {
+    let backend = Arc::clone(backend);
+    move || backend.server.node()?.orphans()
 }
