@@ -26,6 +26,7 @@ use super::admission::{CacheAdmission, RANGE_BYTES};
 use super::{ALIGNMENT, BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, direct, index};
 use crate::buffers::BodyBuffer;
 use crate::completions::ChunkSlice;
+use crate::nowait::if_cached;
 use crate::read_pool::ReadPool;
 use crate::rows::{KeyspaceId, RowStore};
 
@@ -159,7 +160,7 @@ pub(super) fn locate_cached(
     partition: Partition,
     id: ChunkId,
 ) -> Option<Result<Option<ChunkLocation>, ReadError>> {
-    Some(locate(rows, partition, id))
+    if_cached(|| locate(rows, partition, id))
 }
 
 pub(super) fn locate(rows: &RowStore, partition: Partition, id: ChunkId) -> Result<Option<ChunkLocation>, ReadError> {
