@@ -14,8 +14,6 @@ import slow_disk
 from botocore.exceptions import ClientError
 from fixtures.cluster import running, until
 
-pytestmark = pytest.mark.soak
-
 BUCKET = "hanging"
 NODES = 3
 SMALL_BYTES, LARGE_BYTES = 16 * 1024, 300 * 1024

@@ -236,8 +236,8 @@ impl Engine {
             write_stalls: self.shared.rows.stall_count(),
             loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
             blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
-            cache_used_bytes: self.shared.rows.block_cache().size(),
-            cache_size_bytes: self.shared.rows.block_cache().capacity(),
+            cache_used_bytes: self.shared.rows.cache_bytes().0,
+            cache_size_bytes: self.shared.rows.cache_bytes().1,
         }
     }
 

@@ -15,8 +15,8 @@ pub struct Options {
     /// Size at which a segment is sealed. 256 MiB mean few files on a full disk, and a short scan
     /// after a crash, which reads at most one of them.
     pub segment_bytes_max: u64,
-    /// Size of the block cache of all keyspaces. Small, because there is a page cache behind it.
-    pub block_cache_bytes: u64,
+    /// Memory for caches: half for rows that are read often, half for fjall's blocks. The page cache is behind both.
+    pub cache_bytes: u64,
     /// Files of rows and small bodies that stay open, at least 10. A read of any other file must open
     /// it first, which may wait for the disk.
     pub table_files_max: usize,
@@ -54,7 +54,7 @@ impl Default for Options {
             reserve_bytes: None,
             ballast: false,
             segment_bytes_max: 256 << 20,
-            block_cache_bytes: 8 << 20,
+            cache_bytes: 8 << 20,
             table_files_max: 300,
             memtable_bytes_max: 16 << 20,
             chunk_queue_bytes_max: 256 << 20,

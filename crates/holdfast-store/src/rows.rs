@@ -14,6 +14,7 @@
 
 mod cache;
 mod flush;
+mod hot;
 mod idle;
 mod keyspaces;
 mod missing;
@@ -36,6 +37,7 @@ use crate::nowait::has_missed;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
+use hot::HotRows;
 
 /// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
 /// shortest pause.
@@ -117,6 +119,7 @@ pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
 pub(crate) struct RowStore {
     database: Database,
     keyspaces: [Keyspace; KeyspaceId::COUNT],
+    hot: HotRows,
     memtable_bytes_max: [u64; KeyspaceId::COUNT],
     /// A memtable has reached its size.
     rotation_due: AtomicBool,
@@ -153,6 +156,7 @@ impl RowStore {
         Ok(Self {
             database,
             keyspaces,
+            hot: HotRows::new(options.cache_bytes / 2),
             memtable_bytes_max: KeyspaceId::all_sized(options),
             rotation_due: AtomicBool::new(false),
             journals_seen: AtomicUsize::new(0),
@@ -173,6 +177,13 @@ impl RowStore {
 
     pub(crate) fn get(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         self.note_read();
+        match hot::key_of(id, key) {
+            Some(hot_key) => self.hot.get_or_read(&hot_key, || self.read(id, key)),
+            None => self.read(id, key),
+        }
+    }
+
+    fn read(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let stored = self.keyspace(id).get(key).map_err(|error| read_error(id, &error))?;
         match stored {
             None => Ok(None),
@@ -240,7 +251,7 @@ impl RowStore {
         self.note_read();
         let first = self.database.snapshot().range(self.keyspace(id), from..to).next()?;
         let key = first.key().ok()?;
-        (self.get(id, &key) == Err(ReadError::Corrupt)).then(|| key.to_vec())
+        (self.read(id, &key) == Err(ReadError::Corrupt)).then(|| key.to_vec())
     }
 
     /// Makes the changes visible together and hands them to the kernel, without a sync. If a key
@@ -253,19 +264,25 @@ impl RowStore {
         keep_last_of_each_key(&mut changes);
         let mut batch = self.database.batch();
         let mut touched = [false; KeyspaceId::COUNT];
+        let mut hot_changes = Vec::with_capacity(changes.len());
         for (id, key, value) in changes {
             let keyspace = self.keyspace(id);
             touched[id.index()] = true;
-            match value {
+            let hot_key = hot::key_of(id, key.as_ref());
+            match &value {
                 Some(value) => {
-                    let stored = row::encode(id.number(), key.as_ref(), &value);
+                    let stored = row::encode(id.number(), key.as_ref(), value);
                     batch.insert(keyspace, key, stored);
                 }
                 None => batch.remove(keyspace, key),
             }
+            hot_changes.extend(hot_key.map(|key| (key, value)));
         }
         let begun = Instant::now();
         let result = batch.commit();
+        for (key, value) in hot_changes {
+            self.hot.changed(key, value.as_ref().filter(|_| result.is_ok()));
+        }
         self.note_wait(begun);
         for (place, _) in touched.iter().enumerate().filter(|(_, touched)| **touched) {
             if self.keyspaces[place].tree.active_memtable().size() > self.memtable_bytes_max[place] {
@@ -306,17 +323,24 @@ impl RowStore {
         self.keyspaces.iter().map(bytes).sum()
     }
 
-    /// Empties the block cache. That takes milliseconds or more, and a node becomes idle after every
+    /// Empties the caches. That takes milliseconds or more, and a node becomes idle after every
     /// comparison, of which most read nothing. So this does nothing unless something was read.
     pub(crate) fn empty_cache(&self) {
         if !self.cached.swap(false, Ordering::Relaxed) {
             return;
         }
+        self.hot.empty();
         cache::empty(self.block_cache());
     }
 
-    /// All keyspaces share one cache.
-    pub(crate) fn block_cache(&self) -> &lsm_tree::Cache {
+    /// The bytes that both caches hold, and that they may hold.
+    pub(crate) fn cache_bytes(&self) -> (u64, u64) {
+        let blocks = self.block_cache();
+        (blocks.size() + self.hot.bytes(), 2 * blocks.capacity())
+    }
+
+    /// All keyspaces share one cache of blocks.
+    fn block_cache(&self) -> &lsm_tree::Cache {
         &self.keyspace(KeyspaceId::Marks).tree.tree_config().cache
     }
 

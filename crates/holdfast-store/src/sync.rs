@@ -31,6 +31,8 @@ struct SyncState {
     wanted: u64,
     /// The last batch that the disk has.
     synced: u64,
+    /// How many batches the last sync has covered.
+    last_group: u64,
     /// The next step to release memory when the node is idle.
     idle: Idle,
     sleeping: bool,
@@ -200,11 +202,19 @@ impl Syncer {
 
     fn sync_all(&self, journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
         rows.wait_for_room()?;
+        // Waking this thread preempts the writer that woke it, which often has more writes ready. Under
+        // load it may add them first: that saves a seventh of a put's CPU. An idle core yields to nobody.
+        if self.state.lock().last_group > 1 {
+            std::thread::yield_now();
+        }
         self.write_out(self.queue.last(), rows);
         let WriteSeq(up_to) = self.queue.written();
         sync(journal, rows)?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.state.lock().synced = up_to;
+        {
+            let mut state = self.state.lock();
+            (state.last_group, state.synced) = (up_to - state.synced, up_to);
+        }
         if !self.has_failed() {
             self.completions.synced(WriteSeq(up_to));
         }

@@ -34,7 +34,7 @@ pub(super) const RENEWED_AT_ONCE: f32 = 0.1;
 
 pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Database, [Keyspace; KeyspaceId::COUNT])> {
     let database = Database::builder(directory)
-        .cache_size(options.block_cache_bytes)
+        .cache_size(options.cache_bytes / 2)
         .worker_threads(WORKER_THREADS)
         .max_journaling_size(JOURNALS_BYTES_MAX)
         .max_cached_files(Some(options.table_files_max))

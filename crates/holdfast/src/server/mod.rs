@@ -194,7 +194,7 @@ fn runtime_config(
             unsafe_no_sync: config.unsafe_no_sync,
             on_idle: allocator::release,
             ballast: true,
-            block_cache_bytes: limits.store.cache_bytes,
+            cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
             ..Options::default()
         },

@@ -1,0 +1,143 @@
+//! A cache of the rows that requests read most. A hit costs one hash lookup. fjall searches its memtables,
+//! filters and indexes even when all are cached, which was a sixth of the CPU of a small get.
+//!
+//! **Invariant**: once a commit has returned, the cache has no older value of a row that it changed. A
+//! reader leaves a placeholder before it reads from fjall, and may only fill that placeholder. A commit
+//! removes it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_core::types::storage::{ReadError, Space};
+use parking_lot::RwLock;
+use quick_cache::Weighter;
+use quick_cache::sync::{Cache, GuardResult};
+
+use super::KeyspaceId;
+use crate::nowait::has_missed;
+
+/// Memory of an entry besides its key and value.
+const ENTRY_BYTES: usize = 160;
+/// A shorter value is copied, because it is part of a block that it would keep in memory.
+const COPIED_BYTES_MAX: usize = 1 << 10;
+/// Sizes the cache's shards and its memory of evicted keys.
+const USUAL_ENTRY_BYTES: u64 = 4 << 10;
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<Vec<u8>, Bytes> for ByBytes {
+    fn weight(&self, key: &Vec<u8>, value: &Bytes) -> u64 {
+        (key.len() + value.len() + ENTRY_BYTES) as u64
+    }
+}
+
+pub(super) struct HotRows {
+    /// Only replaced as a whole, which also frees its index.
+    cache: RwLock<Cache<Vec<u8>, Bytes, ByBytes>>,
+    bytes_max: u64,
+}
+
+/// The key in the cache. `None`: rows of this keyspace are seldom read twice.
+pub(super) fn key_of(id: KeyspaceId, key: &[u8]) -> Option<Vec<u8>> {
+    let is_cached = matches!(id, KeyspaceId::Space(Space::Rows | Space::Bodies | Space::Counts));
+    is_cached.then(|| [&[id.number()], key].concat())
+}
+
+fn new_cache(bytes_max: u64) -> Cache<Vec<u8>, Bytes, ByBytes> {
+    Cache::with_weighter((bytes_max / USUAL_ENTRY_BYTES) as usize, bytes_max, ByBytes)
+}
+
+fn own_copy(value: &Bytes) -> Bytes {
+    if value.len() < COPIED_BYTES_MAX {
+        Bytes::copy_from_slice(value)
+    } else {
+        value.clone()
+    }
+}
+
+impl HotRows {
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self {
+            cache: RwLock::new(new_cache(bytes_max)),
+            bytes_max,
+        }
+    }
+
+    /// A cached row, or else what `read` returns.
+    pub(super) fn get_or_read(
+        &self,
+        key: &[u8],
+        read: impl FnOnce() -> Result<Option<Bytes>, ReadError>,
+    ) -> Result<Option<Bytes>, ReadError> {
+        let cache = self.cache.read();
+        // Another reader of this row may be waiting for the disk, so this one does not wait for it.
+        match cache.get_value_or_guard(key, Some(Duration::ZERO)) {
+            GuardResult::Value(value) => Ok(Some(value)),
+            GuardResult::Timeout => read(),
+            GuardResult::Guard(placeholder) => {
+                let value = read()?;
+                if let Some(value) = value.as_ref().filter(|_| !has_missed()) {
+                    let _ = placeholder.insert(own_copy(value));
+                }
+                Ok(value)
+            }
+        }
+    }
+
+    /// Follows a change that fjall has committed. A short row that was cached stays so, with its new value.
+    pub(super) fn changed(&self, key: Vec<u8>, value: Option<&Bytes>) {
+        let cache = self.cache.read();
+        if cache.remove(&key).is_some()
+            && let Some(value) = value.filter(|value| value.len() < COPIED_BYTES_MAX)
+        {
+            cache.insert(key, own_copy(value));
+        }
+    }
+
+    /// Frees all memory, unless a read is under way.
+    pub(super) fn empty(&self) {
+        let old = self
+            .cache
+            .try_write()
+            .map(|mut cache| std::mem::replace(&mut *cache, new_cache(self.bytes_max)));
+        drop(old);
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.cache.read().weight()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(value: &'static str) -> Result<Option<Bytes>, ReadError> {
+        Ok(Some(Bytes::from(value)))
+    }
+
+    #[test]
+    fn a_value_that_was_read_before_a_commit_is_not_cached_after_it() {
+        for new in [Some(Bytes::from("new")), None] {
+            let rows = HotRows::new(1 << 20);
+            let read_during_commit = || {
+                rows.changed(b"k".to_vec(), new.as_ref());
+                found("old")
+            };
+            assert_eq!(rows.get_or_read(b"k", read_during_commit), found("old"));
+            assert_eq!(rows.get_or_read(b"k", || Ok(new.clone())), Ok(new.clone()));
+        }
+    }
+
+    #[test]
+    fn a_row_is_read_once_and_then_follows_commits_until_the_cache_is_emptied() {
+        let rows = HotRows::new(1 << 20);
+        assert_eq!(rows.get_or_read(b"k", || found("a")), found("a"));
+        assert_eq!(rows.get_or_read(b"k", || Err(ReadError::Io)), found("a"));
+        rows.changed(b"k".to_vec(), Some(&Bytes::from("b")));
+        assert_eq!(rows.get_or_read(b"k", || Err(ReadError::Io)), found("b"));
+        rows.empty();
+        assert_eq!((rows.bytes(), rows.get_or_read(b"k", || Ok(None))), (0, Ok(None)));
+    }
+}
