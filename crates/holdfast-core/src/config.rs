@@ -59,8 +59,8 @@ pub struct NodeConfig {
 /// Default of [`NodeConfig::dead_wait_ms`].
 pub const DEAD_WAIT_MS: u64 = 3_600_000;
 
-/// Default of [`NodeConfig::collection_parts_max`]. A collection keeps eight bytes for each: 512 KiB.
-pub const COLLECTION_PARTS_MAX: usize = 65_536;
+/// Default of [`NodeConfig::collection_parts_max`]. A collection keeps eight bytes for each: 128 KiB.
+pub const COLLECTION_PARTS_MAX: usize = 16_384;
 
 /// Default of [`NodeConfig::message_life_ms`].
 pub const MESSAGE_LIFE_MS: u64 = 60_000;

@@ -10,7 +10,6 @@
 //! loses no acknowledged write.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +31,7 @@ use crate::loss::LossMarker;
 use crate::nowait::if_cached;
 use crate::open_error::OpenError;
 use crate::options::Options;
-use crate::read_pool::ReadPool;
+use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
@@ -174,7 +173,7 @@ impl Engine {
 
     /// A load that panics loads nothing. Its step then meets the same panic, which stops the node.
     fn load(&self, load: &Load) -> LoadedRows {
-        catch_unwind(AssertUnwindSafe(|| LoadedRows::read(self, load))).unwrap_or_default()
+        unless_panicked(|| LoadedRows::read(self, load)).unwrap_or_default()
     }
 
     /// Loads rows on another thread, which then calls `on_loaded`. If too many loads wait already, it is

@@ -7,6 +7,7 @@
 //! it, which may hold the lock of the node; not even to learn that it was refused.
 
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
@@ -71,6 +72,11 @@ impl ReadPool {
         self.readers.stop();
         self.refusals.stop();
     }
+}
+
+/// Runs a read whose caller must get an answer. A panic, which the panic hook has logged, counts as an error of the disk.
+pub(crate) fn unless_panicked<T>(read: impl FnOnce() -> T) -> Result<T, ReadError> {
+    catch_unwind(AssertUnwindSafe(read)).map_err(|_| ReadError::Io)
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -139,7 +145,7 @@ impl Workers {
     fn run(&self) {
         let wake = Arc::new(Condvar::new());
         while let Some(job) = self.take(&wake) {
-            job();
+            let _ = unless_panicked(job);
         }
         (self.on_idle)();
     }

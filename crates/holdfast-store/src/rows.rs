@@ -202,6 +202,21 @@ impl RowStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
+        let scanned = self.scan_snapshot(id, from, to, visit);
+        if scanned == Err(ReadError::Corrupt) && self.hot.bytes() > 0 {
+            // The repair that follows must meet the damage, and not a cached copy of the row.
+            self.hot.empty();
+        }
+        scanned
+    }
+
+    fn scan_snapshot(
+        &self,
+        id: KeyspaceId,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), ReadError> {
         if from >= to {
             return Ok(());
         }

@@ -71,6 +71,11 @@ pub(crate) struct GarbageCollection {
 }
 
 impl GarbageCollection {
+    /// Collections that have begun and not ended. Most of them only wait at their gate.
+    pub(crate) const fn collections(&self) -> usize {
+        self.pass.collections
+    }
+
     /// When the next collection is due, in monotonic microseconds. `None` while it must wait for a running
     /// one, or when there is no garbage.
     pub(crate) const fn next_collection_us(&self, garbage: &GarbageIndex) -> Option<u64> {

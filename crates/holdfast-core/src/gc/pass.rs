@@ -11,7 +11,7 @@ use crate::types::ids::{NodeId, Partition};
 
 /// Collections that run at once. With [`crate::config::COLLECTION_PARTS_MAX`] they keep 64 MiB at most,
 /// and take 8 million parts and tombstones through each gate: over 25,000 a second.
-const COLLECTIONS_MAX: usize = 128;
+const COLLECTIONS_MAX: usize = 512;
 
 /// Collections that remove garbage at once. Several, because each waits for one sync after the other.
 /// Few, because writes of chunks queue behind their removals.

@@ -145,6 +145,8 @@ impl Node {
         turn.step.disk_mut().judge_trust();
         turn.step.disk_mut().judge_lives();
         turn.begin_due_work();
+        drop(turn);
+        self.operations.collections = self.gc.collections();
     }
 
     /// An operator wants the space of deleted and overwritten bodies back, without the wait for

@@ -140,6 +140,8 @@ pub(super) struct Operations {
     timers: BTreeSet<(u64, OpId)>,
     /// Operations that have answered their client and still send to slow members.
     pub(super) stragglers: Stragglers,
+    /// Collections of garbage at the end of the last input. Hundreds may wait, and they are no load.
+    pub(super) collections: usize,
 }
 
 impl Operations {
@@ -149,7 +151,9 @@ impl Operations {
 
     /// Operations that a client or this node itself waits for.
     pub(super) fn in_flight(&self) -> usize {
-        self.running.len().saturating_sub(self.stragglers.count())
+        self.running
+            .len()
+            .saturating_sub(self.stragglers.count() + self.collections)
     }
 
     /// When the next operation is to be woken, in monotonic microseconds.

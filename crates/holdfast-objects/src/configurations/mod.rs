@@ -5,11 +5,13 @@ mod features;
 pub use features::BucketFeature;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::configuration::encryption::BucketEncryption;
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::{AnyConfiguration, BucketConfiguration, ConfigurationKind};
 use holdfast_s3::limits::CONFIGURATION_BYTES_MAX;
 use holdfast_s3::model::encryption::Encryption;
@@ -19,6 +21,9 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 
 const _: () = assert!(CONFIGURATION_BYTES_MAX <= SETTING_BYTES_MAX);
+
+/// A batch of deletions that has begun under the old lifecycle rules gets this long to end before their change is answered.
+const EXPIRY_STEP_MAX: Duration = Duration::from_secs(1);
 
 impl Backend {
     pub async fn configuration_document(
@@ -49,6 +54,7 @@ impl Backend {
                 .change_bucket(bucket, |row| row.access.features |= feature as u8)
                 .await?;
         }
+        let replaces_rules = kind.name == LIFECYCLE.name && self.configuration_document(bucket, kind).await?.is_some();
         let name = bucket_setting_name(bucket.settings.id, kind.name);
         let set = self.client.change_setting(&name, |_| document.map(Arc::from));
         if used_feature.is_some() {
@@ -59,6 +65,9 @@ impl Backend {
             set.and(confirmed)?;
         } else {
             set.await?;
+        }
+        if replaces_rules {
+            tokio::time::sleep(EXPIRY_STEP_MAX).await;
         }
         Ok(())
     }

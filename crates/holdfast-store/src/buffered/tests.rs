@@ -206,6 +206,7 @@ fn a_row_that_is_in_no_cache_misses_and_is_then_read_from_the_disk() {
     });
     assert_eq!((scanned, keys), (Ok(()), (0..ROWS).collect()));
     assert_eq!(engine.statistics().blocking_reads, 1);
+    assert_eq!(store.get(Space::Rows, &key), Ok(Some(vec![7; 500].into())));
     assert_eq!(
         if_cached(|| engine.get(Space::Rows, &key)),
         Some(Ok(Some(vec![7; 500].into())))

@@ -27,7 +27,7 @@ use super::{ALIGNMENT, BODY_BYTES_MAX, ChunkLocation, OWNER_KEY_BYTES_MAX, Segme
 use super::{block_checksums, index, read};
 use crate::completions::{Completions, StoreFailure};
 use crate::disk::{Disk, WhichSync};
-use crate::read_pool::ReadPool;
+use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{Change, KeyspaceId, RowStore};
 use crate::space::FreeSpace;
 use crate::sync::Syncer;
@@ -291,7 +291,8 @@ impl ChunkAppender {
                 order.begin(&chunks);
                 let appender = Arc::clone(self);
                 self.checks.submit(move |admitted| {
-                    let is_stored = admitted.map(|()| read::is_whole(&appender.rows, &appender.files, partition, id));
+                    let check = || read::is_whole(&appender.rows, &appender.files, partition, id);
+                    let is_stored = admitted.and_then(|()| unless_panicked(check));
                     appender.push_job(Job::Checked(job, is_stored));
                 });
                 return Ok(());
@@ -303,13 +304,18 @@ impl ChunkAppender {
             }
             Job::Remove(job) => {
                 // The removal must find the chunks that were written before it.
-                self.finish(tail, group)?;
+                if chunks.iter().any(|chunk| group.places.contains(chunk)) {
+                    self.finish(tail, group)?;
+                }
                 order.begin(&chunks);
                 let appender = Arc::clone(self);
                 self.removals.submit(move |admitted| {
-                    let removal = admitted.map_or(Removal::Refused(ChunkWriteError::Overloaded), |()| {
-                        appender.remove_records(&job.chunks)
-                    });
+                    let removal = match admitted.and_then(|()| unless_panicked(|| appender.remove_records(&job.chunks)))
+                    {
+                        Ok(removal) => removal,
+                        Err(ReadError::Overloaded) => Removal::Refused(ChunkWriteError::Overloaded),
+                        Err(ReadError::Corrupt | ReadError::Io) => Removal::Refused(ChunkWriteError::Io),
+                    };
                     appender.push_job(Job::Removed(job, removal));
                 });
                 return Ok(());

@@ -4,12 +4,14 @@
 //! **Invariant**: once a commit has returned, the cache has no older value of a row that it changed. A
 //! reader leaves a placeholder before it reads from fjall, and may only fill that placeholder. A commit
 //! removes it.
+//!
+//! **Weak**: like every cache, it hides from a scrub that a body has rotted on the disk since it was read.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::types::storage::{ReadError, Space};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use quick_cache::Weighter;
 use quick_cache::sync::{Cache, GuardResult};
 
@@ -18,8 +20,8 @@ use crate::nowait::has_missed;
 
 /// Memory of an entry besides its key and value.
 const ENTRY_BYTES: usize = 160;
-/// A shorter value is copied, because it is part of a block that it would keep in memory.
-const COPIED_BYTES_MAX: usize = 1 << 10;
+/// fjall keeps shorter bodies in blocks, with their keys.
+const SHORT_BYTES_MAX: usize = 1 << 10;
 /// Sizes the cache's shards and its memory of evicted keys.
 const USUAL_ENTRY_BYTES: u64 = 4 << 10;
 
@@ -48,12 +50,12 @@ fn new_cache(bytes_max: u64) -> Cache<Vec<u8>, Bytes, ByBytes> {
     Cache::with_weighter((bytes_max / USUAL_ENTRY_BYTES) as usize, bytes_max, ByBytes)
 }
 
-fn own_copy(value: &Bytes) -> Bytes {
-    if value.len() < COPIED_BYTES_MAX {
-        Bytes::copy_from_slice(value)
-    } else {
-        value.clone()
+/// A value that keeps no block of fjall in memory. Only long bodies are stored apart from blocks.
+fn own_copy(key: &[u8], value: &Bytes) -> Bytes {
+    if key.first() == Some(&KeyspaceId::Space(Space::Bodies).number()) && value.len() >= SHORT_BYTES_MAX {
+        return value.clone();
     }
+    Bytes::copy_from_slice(value)
 }
 
 impl HotRows {
@@ -78,7 +80,7 @@ impl HotRows {
             GuardResult::Guard(placeholder) => {
                 let value = read()?;
                 if let Some(value) = value.as_ref().filter(|_| !has_missed()) {
-                    let _ = placeholder.insert(own_copy(value));
+                    let _ = placeholder.insert(own_copy(key, value));
                 }
                 Ok(value)
             }
@@ -89,19 +91,18 @@ impl HotRows {
     pub(super) fn changed(&self, key: Vec<u8>, value: Option<&Bytes>) {
         let cache = self.cache.read();
         if cache.remove(&key).is_some()
-            && let Some(value) = value.filter(|value| value.len() < COPIED_BYTES_MAX)
+            && let Some(value) = value.filter(|value| value.len() < SHORT_BYTES_MAX)
         {
-            cache.insert(key, own_copy(value));
+            cache.insert(key, Bytes::copy_from_slice(value));
         }
     }
 
-    /// Frees all memory, unless a read is under way.
+    /// Drops all rows. Unless a read is under way, the index is freed, too.
     pub(super) fn empty(&self) {
-        let old = self
-            .cache
-            .try_write()
-            .map(|mut cache| std::mem::replace(&mut *cache, new_cache(self.bytes_max)));
-        drop(old);
+        let replace = |mut cache: RwLockWriteGuard<'_, _>| std::mem::replace(&mut *cache, new_cache(self.bytes_max));
+        if self.cache.try_write().map(replace).is_none() {
+            self.cache.read().clear();
+        }
     }
 
     pub(super) fn bytes(&self) -> u64 {

@@ -437,6 +437,10 @@ impl Operation<GcLayer> for CollectOp {
         let Message::GcReply { result, .. } = message else {
             return Progress::Until(self.wake_us);
         };
+        // A member whose disk is busy is asked again, as after the loss of its reply.
+        if result == Err(Refusal::Overloaded) {
+            return Progress::Until(self.wake_us);
+        }
         let Some(ask) = self.requests.take_answered(from) else {
             return Progress::Until(self.wake_us);
         };

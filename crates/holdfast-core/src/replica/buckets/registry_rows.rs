@@ -35,6 +35,7 @@ impl Buckets<'_> {
                 self.state.entries_damaged = read.entries_damaged;
             }
             (self.state.registry, self.state.history) = (read.registry, read.history);
+            self.emit(Effect::RegistryChanged(self.state.registry.clone()));
         }
         let Some(newest) = record.visible() else { return };
         let body = self.io().storage.get(Space::Bodies, &place.body_key(newest.dot));

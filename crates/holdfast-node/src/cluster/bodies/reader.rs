@@ -6,6 +6,9 @@
 //!
 //! **Invariants:** every byte has passed its checksum. At most [`AHEAD_COUNT_MAX`] ranges are read ahead,
 //! each in memory that was reserved for it.
+//!
+//! **Weak**: a few clients that stop reading can hold all of their tenant's memory for far read-ahead. Its
+//! other downloads then read only one range ahead.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,6 +21,7 @@ use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_store::{CachedRead, RANGE_BYTES};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -65,7 +69,7 @@ struct Ahead {
     read: ReadChunk,
     /// `None`: the page cache has the piece, so it is best read just before it is sent.
     reading: Option<Reading>,
-    _memory: [Option<PoolShare>; 2],
+    memory: [Option<PoolShare>; 2],
 }
 
 impl Ahead {
@@ -73,7 +77,17 @@ impl Ahead {
         Self {
             read,
             reading: None,
-            _memory: [None, None],
+            memory: [None, None],
+        }
+    }
+}
+
+/// A request to the core cannot be cancelled, so its memory stays reserved until it has ended.
+impl Drop for Ahead {
+    fn drop(&mut self) {
+        if let (Some(Reading::Core(request)), Ok(runtime)) = (self.reading.take(), Handle::try_current()) {
+            let memory = std::mem::take(&mut self.memory);
+            runtime.spawn(async move { drop((request.await, memory)) });
         }
     }
 }
@@ -160,17 +174,15 @@ impl BodyReader {
         if let Some(ready) = self.ready.take() {
             return Some(ready);
         }
-        if let Err(fault) = self.reserve_memory().await {
+        if let Err(fault) = self.reservememory().await {
             self.pieces.clear();
             return Some(Err(fault));
         }
         let (read, reading) = match self.ahead.pop_front() {
-            Some(Ahead {
-                read,
-                reading: Some(reading),
-                ..
-            }) => (read, reading),
-            Some(Ahead { read, .. }) => self.begin(read),
+            Some(mut ahead) => match ahead.reading.take() {
+                Some(reading) => (ahead.read.clone(), reading),
+                None => self.begin(ahead.read.clone()),
+            },
             None => {
                 let piece = self.pieces.pop_front()?;
                 self.begin(self.request(piece))
@@ -199,7 +211,7 @@ impl BodyReader {
 
     /// Reserves memory before the first range. As long as nothing was sent, the download can still
     /// be refused with a reason.
-    async fn reserve_memory(&mut self) -> Result<(), ReadFault> {
+    async fn reservememory(&mut self) -> Result<(), ReadFault> {
         let Some(first) = self.pieces.front().filter(|_| self.memory.is_none()) else {
             return Ok(());
         };
@@ -267,7 +279,7 @@ impl BodyReader {
         Some(Ahead {
             read,
             reading: Some(reading),
-            _memory: [Some(outgoing), far_ahead],
+            memory: [Some(outgoing), far_ahead],
         })
     }
 

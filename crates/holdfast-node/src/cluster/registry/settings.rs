@@ -2,12 +2,16 @@
 //! different settings do not disturb each other.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_core::registry::{RegistryEntry, StoredSetting, bucket_setting_name, setting_row_key};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 
 use crate::cluster::{CachedEntry, ClusterClient};
+
+/// Servers rewrite their files of secrets in the background, and a script may read one right after the answer.
+const SECRET_FILES_WAIT: Duration = Duration::from_millis(500);
 
 impl ClusterClient {
     /// The value of a setting. A name can cost a read from a majority, and memory in a gateway, so
@@ -71,6 +75,9 @@ impl ClusterClient {
         // We wait even if another request made the change, because older leases may still be running.
         if changed.entry.is_some() {
             self.await_holders(&setting_row_key(name), changed.tick).await;
+            if name.starts_with("secret/") {
+                tokio::time::sleep(SECRET_FILES_WAIT).await;
+            }
         }
         Ok(value_in(changed.entry.as_ref()).cloned())
     }

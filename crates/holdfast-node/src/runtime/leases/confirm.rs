@@ -69,7 +69,7 @@ impl Inner {
                 let node = &self.lock_core().node;
                 (
                     node.layout().stamp() == stamp,
-                    node.registry_history().has_applied(row_key, tick),
+                    node.registry_history().has_applied(row_key, tick) && !self.engine.has_failed(),
                 )
             };
             if is_applied || !is_same_layout || changes.changed().await.is_err() {

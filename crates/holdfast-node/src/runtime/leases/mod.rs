@@ -10,11 +10,12 @@ mod confirm;
 mod holders;
 mod renew;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
@@ -34,8 +35,8 @@ pub(super) struct NodeLeases {
     /// This node's registry has every change that was chosen before this time.
     pub(super) start: RwLock<Option<Instant>>,
     pub(super) holders: Mutex<LeaseHolders>,
-    /// The members that know these messages, as of their last greeting.
-    upgraded: Mutex<BTreeSet<NodeId>>,
+    /// The format level of each member, as of its last greeting.
+    levels: Mutex<BTreeMap<NodeId, u16>>,
     calls: LeaseCalls,
     requests: Arc<Semaphore>,
 }
@@ -57,23 +58,30 @@ impl NodeLeases {
         Self {
             start: RwLock::default(),
             holders: Mutex::new(holders),
-            upgraded: Mutex::default(),
+            levels: Mutex::default(),
             calls: LeaseCalls::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
         }
     }
 
     pub(super) fn note_hello(&self, member: &Hello) {
-        let mut upgraded = self.upgraded.lock();
-        if member.format_levels.1 >= LEASES_LEVEL {
-            upgraded.insert(member.node);
-        } else {
-            upgraded.remove(&member.node);
-        }
+        self.levels.lock().insert(member.node, member.format_levels.1);
     }
 
+    /// Whether a member knows these messages.
     fn is_upgraded(&self, member: NodeId) -> bool {
-        self.upgraded.lock().contains(&member)
+        self.levels
+            .lock()
+            .get(&member)
+            .is_some_and(|level| *level >= LEASES_LEVEL)
+    }
+
+    /// Whether a member runs release 0.1, beside which the registry changes without rounds.
+    fn has_member_without_rounds(&self, layout: &Layout) -> bool {
+        self.levels
+            .lock()
+            .iter()
+            .any(|(id, level)| *level == 1 && layout.role(*id).is_some())
     }
 }
 

@@ -90,8 +90,9 @@ impl Inner {
         }
     }
 
+    /// After a failure of the store, requests are judged by an older registry than the core's.
     fn includes(&self, digest: RegistryDigest) -> bool {
-        self.lock_core().node.registry_history().includes(digest)
+        self.lock_core().node.registry_history().includes(digest) && !self.engine.has_failed()
     }
 
     pub(super) fn vouch(&self, stamp: LayoutStamp) -> Option<RegistryDigest> {
@@ -117,6 +118,10 @@ impl RunningNode {
         gateway: NodeId,
         since: Option<RegistryDigest>,
     ) -> Option<LeaseGrant> {
+        // Without rounds, the gateway could read a changed row from a majority that lacks the change, and keep it.
+        if self.inner.leases.has_member_without_rounds(&self.inner.layout()) {
+            return None;
+        }
         self.inner.leases.holders.lock().add(gateway, Instant::now());
         let start = self.client.lease_to_pass_on().await?;
         let core = self.inner.lock_core();
