@@ -124,7 +124,9 @@ impl HandoffOp {
             .count();
         let room = IN_FLIGHT_MAX.saturating_sub(in_flight);
         if room > 0 {
-            if let Some(suspended) = step.await_rows(load_for_owed_keys(Space::Hints, self.home, &self.from, room)) {
+            // Deliveries end while the load is under way, so it covers the most room that there can be.
+            let load = load_for_owed_keys(Space::Hints, self.home, &self.from, IN_FLIGHT_MAX);
+            if let Some(suspended) = step.await_rows(load) {
                 return suspended;
             }
             let (places, is_end) = self.next_keys(step, Space::Hints, room);

@@ -21,7 +21,7 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, ReadError, WriteSeq};
-use crate::wire::load::LoadToken;
+use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::request::ClientRequest;
@@ -45,23 +45,7 @@ impl Turn<'_> {
         let Some(envelope) = self.check_stamp(from, envelope) else {
             return;
         };
-        let load = match &envelope.message {
-            Message::Compare {
-                what,
-                from: first,
-                to,
-                fingerprint,
-                ..
-            } => {
-                let range = KeyRange::new(first.clone(), to.clone());
-                load_for_answer(self.step.replica(), from, *what, &range, *fingerprint)
-            }
-            Message::GcRequest {
-                ask: GcRequest::Remove(ranges),
-                ..
-            } => load_for_removal(self.step.replica(), ranges),
-            message => load_for_request(self.step.replica(), from, message),
-        };
+        let load = self.load_for_message(from, &envelope.message);
         if !self.step.take_loaded(&load) {
             return self.step.io_mut().load_for_request(from, envelope, load);
         }
@@ -140,6 +124,27 @@ impl Turn<'_> {
                 self.step.reply(from, Message::CompareReply { op, result });
             }
             _ => self.step.coordinators_mut().serve_after_rounds(from, envelope),
+        }
+    }
+
+    /// What this node reads in order to serve a message.
+    fn load_for_message(&self, from: NodeId, message: &Message) -> Load {
+        match message {
+            Message::Compare {
+                what,
+                from: first,
+                to,
+                fingerprint,
+                ..
+            } => {
+                let range = KeyRange::new(first.clone(), to.clone());
+                load_for_answer(self.step.replica(), from, *what, &range, *fingerprint)
+            }
+            Message::GcRequest {
+                ask: GcRequest::Remove(ranges),
+                ..
+            } => load_for_removal(self.step.replica(), ranges),
+            message => load_for_request(self.step.replica(), from, message),
         }
     }
 

@@ -148,34 +148,20 @@ impl RunningNode {
     pub async fn start(config: RuntimeConfig, listener: Arc<TcpListener>) -> Result<Self, StartError> {
         let cluster = ClusterSpec::decode(&config.identity.layout).map_err(StartError::ClusterFile)?;
         let (me, now_ms) = (config.identity.node, unix_ms());
-        let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses, now_ms);
+        let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses.clone(), now_ms);
         let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
         let keys = keys::NodeKeys::load(config.data.clone(), &config.identity)?;
         let completions = Arc::new(driver::StoreEvents::default());
-        let (mut engine, had) = open_store(&config.data, config.store, config.disk_lost, completions.clone())?;
+        let (mut engine, had) = open_store(
+            &config.data,
+            config.store.clone(),
+            config.disk_lost,
+            completions.clone(),
+        )?;
         let member_list = newest_members(&config.data, me, &cluster.layout, &engine)?;
         address_book.restore(&member_list.moves);
         address_book.set_members(&member_list.layout, &member_list.former);
-        let core_config = NodeConfig {
-            cluster: config.identity.cluster,
-            node: config.identity.node,
-            layout: member_list.layout.clone(),
-            fresh_actor: ActorId(random_u64()),
-            started_ms: now_ms,
-            is_disk_lost: had != StoreHistory::Never,
-            gives_up_lost_data: config.disk_lost == Some(LostDiskPolicy::GiveUp),
-            kernel: shutdown::kernel_id(&engine),
-            message_life_ms: config.gc.message_life_ms,
-            dead_wait_ms: config.gc.dead_wait_ms,
-            collection_parts_max: COLLECTION_PARTS_MAX,
-            lives_kept: LIVES_KEPT,
-            fingerprint_key: FingerprintKey(config.identity.secret.derive("fingerprints")),
-            compare_every_ms: config.repair_intervals.compare_every_ms,
-            scrub_every_ms: config.repair_intervals.scrub_every_ms,
-            addresses: Arc::new(address_book.peers()),
-            gossip_seed: random_u64(),
-            planted: None,
-        };
+        let core_config = core_config(&config, member_list.layout.clone(), &address_book, &engine, had, now_ms);
         let (node, first_write) = Node::start(core_config, &mut engine).map_err(|_| StartError::NodeState)?;
         completions.wait(first_write).await.map_err(StartError::Sync)?;
         // The core has recorded durably that the disk lost writes, so the store may forget it.
@@ -362,6 +348,36 @@ impl Inner {
 
     fn lock_core(&self) -> std::sync::MutexGuard<'_, Core> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn core_config(
+    config: &RuntimeConfig,
+    layout: Arc<Layout>,
+    address_book: &AddressBook,
+    engine: &Engine,
+    had: StoreHistory,
+    now_ms: u64,
+) -> NodeConfig {
+    NodeConfig {
+        cluster: config.identity.cluster,
+        node: config.identity.node,
+        layout,
+        fresh_actor: ActorId(random_u64()),
+        started_ms: now_ms,
+        is_disk_lost: had != StoreHistory::Never,
+        gives_up_lost_data: config.disk_lost == Some(LostDiskPolicy::GiveUp),
+        kernel: shutdown::kernel_id(engine),
+        message_life_ms: config.gc.message_life_ms,
+        dead_wait_ms: config.gc.dead_wait_ms,
+        collection_parts_max: COLLECTION_PARTS_MAX,
+        lives_kept: LIVES_KEPT,
+        fingerprint_key: FingerprintKey(config.identity.secret.derive("fingerprints")),
+        compare_every_ms: config.repair_intervals.compare_every_ms,
+        scrub_every_ms: config.repair_intervals.scrub_every_ms,
+        addresses: Arc::new(address_book.peers()),
+        gossip_seed: random_u64(),
+        planted: None,
     }
 }
 

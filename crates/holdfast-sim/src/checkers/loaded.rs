@@ -3,6 +3,7 @@
 //!
 //! Exempt are the rows of `Space::Meta` and those that the step itself wrote, which a real node has in
 //! memory, and all reads of a disk on which damage was met: its repair recounts whole ranges.
+//! So is a step whose load was overtaken by a change of the layout or the registry.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use holdfast_store::LoadedRows;
 /// Watches the reads of one disk.
 #[derive(Default)]
 pub struct ReadWatch {
-    /// `None` between two steps.
+    /// `None` between two steps, and during a step that is exempt.
     loaded: Option<LoadedRows>,
     written: Vec<(Space, Vec<u8>)>,
     has_met_damage: Cell<bool>,
@@ -32,8 +33,8 @@ impl std::fmt::Debug for ReadWatch {
 }
 
 impl ReadWatch {
-    pub fn begin_step(&mut self, loaded: LoadedRows) {
-        self.loaded = Some(loaded);
+    pub fn begin_step(&mut self, loaded: Option<LoadedRows>) {
+        self.loaded = loaded;
         self.written.clear();
     }
 

@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 
+use holdfast_core::layout::Layout;
 use holdfast_core::node::Input;
+use holdfast_core::registry::Registry;
 use holdfast_core::types::storage::ReadError;
 use holdfast_core::wire::load::{Load, LoadToken};
 use holdfast_store::LoadedRows;
 
 use super::effects::DISK_US_MAX;
-use super::{Event, World};
+use super::{Event, Process, World};
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 
@@ -24,6 +26,8 @@ pub(super) struct PendingLoad {
     /// The step that follows has the cause of the one that asked.
     cause: Cause,
     result: Result<(), ReadError>,
+    /// What said, when the load began, which rows the node shares with which member.
+    homes: Option<(Arc<Layout>, Arc<Registry>)>,
 }
 
 impl World {
@@ -43,6 +47,7 @@ impl World {
                 load,
                 cause,
                 result: Ok(()),
+                homes: self.homes_known_to(member),
             };
             if !self.load_rng.per_mille(self.plan.cold_loads) {
                 self.load_done(monitor, pending);
@@ -65,7 +70,16 @@ impl World {
             return;
         }
         let rows = pending.result.map(|()| LoadedRows::read(&of.disk.store, &pending.load));
+        // A scan skips the buckets that it will not need, so a change of homes makes it miss rows.
+        let rows = (pending.homes == self.homes_known_to(pending.member)).then(|| rows.unwrap_or_default());
         let input = Input::Loaded(pending.token, pending.result);
-        self.feed_loaded(monitor, pending.member, input, pending.cause, rows.unwrap_or_default());
+        self.feed_loaded(monitor, pending.member, input, pending.cause, rows);
+    }
+
+    fn homes_known_to(&self, member: usize) -> Option<(Arc<Layout>, Arc<Registry>)> {
+        match &self.members[member].process {
+            Process::Up(node) => Some((node.layout().clone(), node.registry())),
+            _ => None,
+        }
     }
 }

@@ -495,11 +495,18 @@ impl World {
             return;
         };
         let cause = Cause::of(&input, node);
-        self.feed_loaded(monitor, member, input, cause, LoadedRows::default());
+        self.feed_loaded(monitor, member, input, cause, Some(LoadedRows::default()));
     }
 
-    /// Gives a node an input for which these rows were loaded.
-    fn feed_loaded(&mut self, monitor: &mut Monitor, member: usize, input: Input, cause: Cause, rows: LoadedRows) {
+    /// Gives a node an input for which these rows were loaded. With `None` its reads are not checked.
+    fn feed_loaded(
+        &mut self,
+        monitor: &mut Monitor,
+        member: usize,
+        input: Input,
+        cause: Cause,
+        rows: Option<LoadedRows>,
+    ) {
         effects::note_input(self, monitor, member, &input);
         let of = &mut self.members[member];
         let now = of.clock.read(self.now_us);
