@@ -20,6 +20,7 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
@@ -41,7 +42,7 @@ pub(crate) struct DataDir {
     /// Whether `FORMAT` was missing. Only then may the stores inside be empty or incomplete.
     pub is_new: bool,
     /// The lock lasts as long as this file is open.
-    _lock: File,
+    lock: Arc<File>,
 }
 
 impl DataDir {
@@ -65,7 +66,7 @@ impl DataDir {
         let data_dir = Self {
             root: root.to_path_buf(),
             is_new: format.is_none(),
-            _lock: lock,
+            lock: Arc::new(lock),
         };
         for directory in [data_dir.rows(), data_dir.segments()] {
             match fs::metadata(&directory) {
@@ -87,6 +88,11 @@ impl DataDir {
             remove_empty_journal(&rows).map_err(|error| OpenError::from_io(&rows, error))?;
         }
         Ok(data_dir)
+    }
+
+    /// Keeps the directory locked for as long as the result lives.
+    pub(crate) fn share_lock(&self) -> Arc<File> {
+        Arc::clone(&self.lock)
     }
 
     /// Makes the directory durable. If it is new, also writes `FORMAT`: by now the stores inside

@@ -90,7 +90,7 @@ impl Engine {
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let loss = Arc::new(loss);
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
-        let rows = Arc::new(rows);
+        let rows = Arc::new(rows.holding(data_dir.share_lock()));
         let files = Arc::new(SegmentFiles::new(data_dir.segments()));
         if data_dir.is_new {
             require_empty(&data_dir, &rows, &files)?;

@@ -20,7 +20,9 @@ mod keyspaces;
 mod missing;
 
 use std::collections::HashSet;
+use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -128,6 +130,8 @@ pub(crate) struct RowStore {
     /// The cache may hold blocks, because something was read since it was emptied.
     cached: AtomicBool,
     stalls: AtomicU64,
+    /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
+    directory_lock: Option<Arc<File>>,
 }
 
 impl RowStore {
@@ -162,7 +166,14 @@ impl RowStore {
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),
+            directory_lock: None,
         })
+    }
+
+    /// Holds the lock of the data directory until the database is closed, by whichever thread uses it last.
+    pub(crate) fn holding(mut self, directory_lock: Arc<File>) -> Self {
+        self.directory_lock = Some(directory_lock);
+        self
     }
 
     /// Whether no keyspace has a row, apart from the one in `Marks`.

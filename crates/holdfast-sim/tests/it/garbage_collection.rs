@@ -266,7 +266,7 @@ fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
     let mut cluster = SmallCluster::configured(4, None, |config| {
         config.message_life_ms = 5_000;
         config.dead_wait_ms = 5_000;
-        config.collection_parts_max = 20;
+        config.collection_parts_max = 8;
     });
     register_bucket(&mut cluster, "bucket", settings(2));
     let [a, b, c, absent] = roles();
@@ -297,7 +297,7 @@ fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
         let operations = [a, b, c].map(|home| cluster.nodes[home].0.operations());
         operations_max = operations.into_iter().fold(operations_max, usize::max);
     }
-    assert!((128..140).contains(&operations_max), "{operations_max} at once");
+    assert!((512..524).contains(&operations_max), "{operations_max} at once");
     assert_eq!(counts(&cluster), (0, 0, NOTES));
 }
 

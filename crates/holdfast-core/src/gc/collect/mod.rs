@@ -51,6 +51,10 @@ use crate::wire::operation::{Operation, Progress};
 /// Parts and tombstones in one batch. The parts of one note stay together, so a batch can have more.
 const BATCH_SIZE: usize = 256;
 
+/// A backlog is shared among at least this many collections. One alone waits for a sync after each batch,
+/// and would leave the disks idle.
+const SHARES_OF_BACKLOG: u64 = 16;
+
 /// An unanswered request is repeated this often before the collection ends.
 const RESENDS_MAX: u32 = 40;
 
@@ -224,7 +228,9 @@ impl CollectOp {
         if self.has_left_gate {
             return usize::MAX;
         }
-        let parts_max = step.config().collection_parts_max;
+        let share = step.garbage().index().notes() / SHARES_OF_BACKLOG;
+        let share = usize::try_from(share).unwrap_or(usize::MAX).max(BATCH_SIZE);
+        let parts_max = step.config().collection_parts_max.min(share);
         parts_max.saturating_sub(self.gate.confirmed_count())
     }
 

@@ -98,6 +98,10 @@ impl GarbageIndex {
         self.uncounted_from.is_none()
     }
 
+    pub(crate) const fn notes(&self) -> u64 {
+        self.bodies
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.bodies == 0 && self.is_counted()
     }
