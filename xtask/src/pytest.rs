@@ -39,7 +39,13 @@ pub fn clients(arguments: &[String]) -> Outcome {
 }
 
 pub fn console(arguments: &[String]) -> Outcome {
-    run_with(&["tests/console", "--only=console", "--capture=no"], arguments)
+    let own = [
+        "tests/console",
+        "--only=console",
+        "--only=version_pages",
+        "--capture=no",
+    ];
+    run_with(&own, arguments)
 }
 
 /// Runs pytest with our own arguments and then the user's.

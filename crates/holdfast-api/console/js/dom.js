@@ -114,7 +114,7 @@ export function facts(pairs) {
 }
 
 /** Confirms a deletion: the user types a word. `refuse` is the label of the button that cancels. */
-export function confirm({ question, detail, word, button, refuse = "Keep", act, done }) {
+export function confirm({ question, detail, word, button, refuse = "Keep", act, done = () => {} }) {
   const go = h("button", { type: "submit", class: "danger main", disabled: true }, button);
   const input = h("input", {
     "aria-label": `Type ${word} to go on`, autocomplete: "off", spellcheck: "false",
@@ -128,7 +128,7 @@ export function confirm({ question, detail, word, button, refuse = "Keep", act, 
         go.disabled = true;
         await act();
         form.remove();
-        done?.();
+        done();
       },
       keydown: (event) => { if (event.key === "Escape") form.remove(); },
     },

@@ -26,10 +26,10 @@ const typeOf = (version, key) => {
 /** A preview of a version. `sibling` selects one of several. */
 export function preview(bucket, key, version, { sibling, signal } = {}) {
   const type = typeOf(version, key);
-  const path = previewOf(bucket, key, { sibling });
+  const path = previewOf(bucket, key, { sibling, versionId: version.version_id });
   const frame = h("div", { class: "preview" });
   const cannot = () => put(frame, h("p", { class: "dim" }, "This object cannot be shown. ",
-    h("a", { href: previewOf(bucket, key, { sibling, download: true }), download: "" }, "Download it")));
+    h("a", { href: previewOf(bucket, key, { sibling, versionId: version.version_id, download: true }), download: "" }, "Download it")));
   const textOr = (otherwise) => isText(bucket, key, version, { sibling, signal })
     .then(async (is) => (is ? put(frame, await text(bucket, key, version, { sibling, signal })) : otherwise())).catch(cannot);
   const on = { error: () => textOr(cannot) };
@@ -50,7 +50,7 @@ export function preview(bucket, key, version, { sibling, signal } = {}) {
 /** Reads the beginning of a text. */
 export async function readText(bucket, key, version, { sibling, signal, max = TEXT_MAX } = {}) {
   const headers = version.size > max ? { Range: `bytes=0-${max - 1}` } : {};
-  const answer = await ask("GET", at(bucket, "objects", key), { query: { sibling }, headers, signal });
+  const answer = await ask("GET", at(bucket, "objects", key), { query: { sibling, version_id: version.version_id }, headers, signal });
   return new TextDecoder().decode(await answer.arrayBuffer());
 }
 

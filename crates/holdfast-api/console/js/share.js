@@ -25,7 +25,7 @@ export function shareForm(bucket, key) {
     h("div", { class: "row" }, expiry, h("button", { type: "button", on: { click: make } }, "Make a link")), result);
 }
 
-const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
+export const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
 /** Commands that read an object. */
 export function copyAs(bucket, key, { region, limited }) {

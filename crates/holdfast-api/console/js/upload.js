@@ -92,7 +92,7 @@ function choose(taken) {
     const names = taken.slice(0, 3).map(({ path }) => path).join(", ") + (taken.length > 3 ? ", …" : "");
     const sheet = h("section", { class: "sheet stack", role: "alertdialog", "aria-label": "Names that exist" },
       h("h2", {}, `${counted(taken.length, "name exists", "names exist")} already`),
-      h("p", { class: "break" }, names), h("p", { class: "dim" }, "What you replace cannot be brought back."),
+      h("p", { class: "break" }, names), h("p", { class: "dim" }, "What you replace cannot be brought back, unless versioning is enabled."),
       h("div", { class: "row" }, button("Replace", "danger"), button("Keep both"), button("Skip")));
     dock.append(sheet);
     sheet.querySelector("button:last-child").focus();

@@ -42,6 +42,12 @@ files![
     "js/policy.js",
     "js/rights.js",
     "js/roles.js",
+    "js/lock.js",
+    "js/versions.js",
+    "js/pages/deleted.js",
+    "js/pages/history.js",
+    "js/pages/rewind.js",
+    "js/pages/versioning.js",
     "js/pages/access.js",
     "js/pages/rules.js",
     "js/pages/signin.js",
@@ -184,7 +190,7 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 200 * 1024, "{bytes} bytes");
+        assert!(bytes < 232 * 1024, "{bytes} bytes");
     }
 
     /// The content security policy forbids inline code and foreign resources. A browser reports a

@@ -26,18 +26,18 @@ pub(crate) enum Preview {
 pub(crate) fn read(uri: &Uri) -> Option<(Uri, Preview)> {
     let target = uri.path().strip_prefix(PATH)?;
     let (bucket, key) = target.split_once('/')?;
-    let (mut sibling, mut how) = (None, Preview::Shown);
+    let (mut selectors, mut how) = (Vec::new(), Preview::Shown);
     for field in uri.query().unwrap_or_default().split('&') {
         match field.split_once('=') {
-            Some(("sibling", dot)) => sibling = Some(dot),
+            Some(("sibling" | "version_id", _)) => selectors.push(field),
             _ if field == "download" => how = Preview::Download,
             _ => {}
         }
     }
     let mut path = format!("/v1/buckets/{bucket}/objects/{key}");
-    if let Some(dot) = sibling {
-        path.push_str("?sibling=");
-        path.push_str(dot);
+    if !selectors.is_empty() {
+        path.push('?');
+        path.push_str(&selectors.join("&"));
     }
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(path).ok()?);
@@ -125,6 +125,8 @@ mod tests {
         let (to, how) = read(&uri("http://x/console/preview/photos/c?download")).unwrap();
         assert_eq!((to.path(), how), ("/v1/buckets/photos/objects/c", Preview::Download));
         assert_eq!(to.query(), None);
+        let (to, _) = read(&uri("/console/preview/photos/c?token=t&version_id=null&download")).unwrap();
+        assert_eq!(to, "/v1/buckets/photos/objects/c?version_id=null");
         for other in [
             "/console/preview/photos",
             "/v1/buckets/a/objects/b",

@@ -7,6 +7,7 @@ import { live, on } from "../live.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { defaultsSheet, hasAcls } from "../ownership.js";
 import { paths } from "../router.js";
+import { versioningTag } from "../versions.js";
 
 export async function show(main, { query, session, signal }) {
   const list = h("div");
@@ -43,7 +44,7 @@ export async function show(main, { query, session, signal }) {
       [["Name"], ["Objects", "num"], ["Bytes", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]],
       buckets.map((one) => [
         [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")],
-          one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")]],
+          one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")], versioningTag(one)],
         ...figures.get(one.name),
         copies(one, signal),
         one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", one.user ?? "–", when(one.created),

@@ -8,6 +8,7 @@ import { say, sayProblem } from "../notice.js";
 import { preview } from "../preview.js";
 import { go, paths } from "../router.js";
 import { copyAs, shareForm } from "../share.js";
+import { deletionEnding, hasVersions, historyLink, versioningOf } from "../versions.js";
 
 const CHECKSUMS = /^x-amz-checksum-/;
 const SSE = "x-amz-server-side-encryption";
@@ -17,6 +18,7 @@ const PLAIN = /^(cache-control|content-(disposition|encoding|language)|expires)$
 export async function show(main, { name, query, session, signal }) {
   const key = query.get("key") || "";
   document.title = `${leaf(key)} · Holdfast`;
+  const versioning = versioningOf(name, signal);
   let known;
   try {
     known = await (session.limited ? get(at(name, "meta", key), {}, signal) : metaOf(name, key, live.view?.members, signal));
@@ -24,14 +26,17 @@ export async function show(main, { name, query, session, signal }) {
     if (problem.status !== 404) throw problem;
     known = { versions: [] };
   }
+  const settings = await versioning;
+  if (signal.aborted) return;
+  const history = hasVersions(settings) && historyLink(name, key);
   const version = known.versions.find((one) => one.kind === "value");
   if (!version) {
-    put(main, heading(name, key), h("div", { class: "sheet" }, gone(name, key, known)));
+    put(main, heading(name, key, history), h("div", { class: "sheet" }, gone(name, key, known)));
     return;
   }
   const asked = h("div");
   const remove = () => put(asked, confirm({
-    question: `Delete ${key} of ${name} for good?`, detail: `${bytes(version.size)}, written ${when(version.modified)}.`, word: leaf(key),
+    question: `Delete ${key} of ${name}${deletionEnding(settings)}`, detail: `${bytes(version.size)}, written ${when(version.modified)}.`, word: leaf(key),
     button: `Delete ${leaf(key)}`,
     act: async () => {
       try {
@@ -46,7 +51,7 @@ export async function show(main, { name, query, session, signal }) {
   const loss = h("div");
   const chunks = h("section", { class: "sheet" }, h("h2", {}, "Body"), h("p", { class: "dim" }, "Loading…"));
   put(main,
-    heading(name, key,
+    heading(name, key, history,
       h("a", { class: "button", href: previewOf(name, key, { download: true }), download: leaf(key) }, "Download"),
       h("button", { type: "button", class: "danger", on: { click: remove } }, "Delete")),
     asked, loss,
@@ -80,7 +85,7 @@ function heading(name, key, ...acts) {
 }
 
 function gone(name, key, known) {
-  const deleted = known.versions.find((one) => one.kind === "deleted");
+  const deleted = known.versions.find((one) => one.kind !== "value");
   return empty(deleted ? `${key} was deleted ${when(deleted.modified)}.` : `There is no object ${key} in ${name}.`,
     h("a", { href: paths.bucket(name) }, `All of ${name}`));
 }

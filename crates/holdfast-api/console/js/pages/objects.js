@@ -6,6 +6,7 @@ import { bytes, counted, leaf, when } from "../format.js";
 import { say, sayProblem } from "../notice.js";
 import { go, paths } from "../router.js";
 import { chosenFiles, droppedFiles, upload } from "../upload.js";
+import { deletionEnding, folderLinks, hasVersions, versioningOf } from "../versions.js";
 
 const PAGE = 100;
 /** Concurrent deletions. */
@@ -17,10 +18,12 @@ export async function show(main, { name, query, signal }) {
   const chosen = new Set();
   const list = h("div", { class: "sheet" });
   const asked = h("div");
+  const versioning = versioningOf(name, signal);
+  const past = h("div", { class: "row" });
   const access = h("a", { class: "button", href: paths.access(name), hidden: true }, "Access");
   get(`/v1/buckets/${encodeURIComponent(name)}/policy`, {}, signal).then((told) => {
     access.hidden = false;
-    access.after(...["Rules", "Web"].map((page) => h("a", { class: "button", href: `${paths.bucket(name)}/${page.toLowerCase()}` }, page)));
+    access.after(...["Rules", "Versioning", "Web"].map((page) => h("a", { class: "button", href: `${paths.bucket(name)}/${page.toLowerCase()}` }, page)));
     if (told.public) access.before(h("span", { class: "tag watch" }, "public"));
   }).catch((problem) => { access.hidden = problem.status === 403; });
   const remove = h("button", { type: "button", class: "danger", hidden: true, on: { click: () => confirmRemoval() } });
@@ -48,7 +51,7 @@ export async function show(main, { name, query, signal }) {
       h("button", { type: "button", on: { click: () => folderInput.click() } }, "Upload folder"),
       h("button", { type: "button", class: "main", on: { click: () => filesInput.click() } }, "Upload files"))),
     filesInput, folderInput,
-    h("div", { class: "row filters" }, find), asked, list);
+    h("div", { class: "row filters" }, find, past), asked, list);
   acceptDrops(main, add, signal);
 
   const choose = () => {
@@ -56,11 +59,11 @@ export async function show(main, { name, query, signal }) {
     remove.textContent = `Delete ${counted(chosen.size, "object")}`;
   };
 
-  function confirmRemoval() {
+  async function confirmRemoval() {
     const keys = [...chosen];
     const named = keys.slice(0, 5).join(", ") + (keys.length > 5 ? ` and ${keys.length - 5} more` : "");
     put(asked, confirm({
-      question: `Delete ${counted(keys.length, "object")} of ${name} for good?`, detail: named, word: keys.length,
+      question: `Delete ${counted(keys.length, "object")} of ${name}${deletionEnding(await versioning)}`, detail: named, word: keys.length,
       button: `Delete ${counted(keys.length, "object")}`,
       act: () => removeAll(name, keys),
       done: () => load(find.value, ""),
@@ -75,6 +78,7 @@ export async function show(main, { name, query, signal }) {
     chosen.clear();
     choose();
     main.querySelector(".crumbs").replaceWith(crumbs(name, from));
+    versioning.then((settings) => put(past, hasVersions(settings) && folderLinks(name, folder(from))));
     if (!page) return void put(list, empty("This key may not list these objects. If it is limited to a prefix, type all of that above."));
     put(list, page.objects.length || page.prefixes.length
       ? rows(name, page, chosen, choose)

@@ -6,6 +6,7 @@ import { command, field, h, meter, put, table } from "../dom.js";
 import { bytes, count, counted, when } from "../format.js";
 import { problemSheet } from "../notice.js";
 import { paths } from "../router.js";
+import { pagePath } from "../versions.js";
 
 const GIB = 2 ** 30;
 const tagText = (tag) => `${tag.Key}=${tag.Value}`;
@@ -36,16 +37,17 @@ async function drawForecast(place, name, signal) {
       table("What will expire", [["At 00:00 UTC on"], ["Share"], ["Objects", "num"], ["Size", "num"]],
         rows.map(([at, day]) => [at || "due now", meter(day.bytes / most), count(day.objects), bytes(day.bytes)])),
       table("First to go", [["First to go", "break"], ["On", "num"]],
-        soonest.map((one) => [h("a", { href: paths.object(name, one.key) }, one.key), one.at.slice(0, 10)]))));
+        soonest.map((one) => [h("a", { href: one.version_id ? pagePath(name, "history", { key: one.key, version: one.version_id }) : paths.object(name, one.key) }, one.key), one.at.slice(0, 10)]))));
   }
 }
 
-function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: date } = {}, AbortIncompleteMultipartUpload: abort }) {
+function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: date, ExpiredObjectDeleteMarker: markers } = {}, NoncurrentVersionExpiration: old, AbortIncompleteMultipartUpload: abort }) {
   const { Prefix: prefix = Prefix, Tag, Tags = Tag ? [Tag] : [], ObjectSizeGreaterThan: above, ObjectSizeLessThan: below } = Filter.And ?? Filter;
   const words = (list, none) => list.filter(Boolean).join(", ") || none;
   return [ID, words([prefix && `under ${prefix}`, ...Tags.map(tagText), above >= 0 && `more than ${bytes(above)}`, below >= 0 && `less than ${bytes(below)}`], "all objects"),
     Status === "Disabled" ? "disabled" : words([Days && `deletes after ${counted(Days, "day")}`, date && `deletes from ${date.slice(0, 10)} on`,
-      abort && `aborts uploads after ${counted(abort.DaysAfterInitiation, "day")}`], "nothing")];
+      old && `deletes old versions after ${counted(old.NoncurrentDays, "day")}${old.NewerNoncurrentVersions ? ` but keeps ${old.NewerNoncurrentVersions}` : ""}`,
+      markers && "removes delete markers that hide nothing", abort && `aborts uploads after ${counted(abort.DaysAfterInitiation, "day")}`], "nothing")];
 }
 
 function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, signal) {

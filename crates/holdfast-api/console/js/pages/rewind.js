@@ -1,0 +1,124 @@
+// @ts-check
+// Rewinds a folder to a time: shows the plan, asks, and carries out exactly the plan that was shown.
+// Each step adds a version or a delete marker, so a rewind destroys nothing and can itself be rewound.
+
+import { ask, at, get } from "../api.js";
+import { command, confirm, empty, field, h, put, table } from "../dom.js";
+import { bytes, count, counted, when } from "../format.js";
+import { problemSheet } from "../notice.js";
+import { go, paths } from "../router.js";
+import { quoted } from "../share.js";
+import { button, formRow, pageHead, pagePath, restPath, timeInput } from "../versions.js";
+
+/**
+ * @import { Route } from "../versions.js"
+ * @typedef {{ key: string, action: keyof typeof ACTIONS, version_id?: string, size: number, modified?: string }} Step
+ */
+
+const ACTIONS = { restore: "restore the earlier version", undelete: "undelete", delete: "delete: it is newer" };
+const ROWS_MAX = 100;
+/** The browser holds the whole plan, and has to stay open until it is carried out. */
+const STEPS_MAX = 100_000;
+/** Browsers open at most six connections to a host, and the live stream takes one. */
+const AT_ONCE = 4;
+
+/** @type {(route: Route) => Promise<boolean>} */
+const isEnabled = async ({ name, signal }) => (await get(restPath(name, "versioning"), {}, signal)).versioning === "enabled";
+
+/** @type {(bucket: string) => HTMLElement} */
+const needsVersioning = (bucket) => empty("A rewind needs versioning to be enabled, so that it destroys nothing.",
+  h("a", { href: pagePath(bucket, "versioning") }, "Open the bucket's versioning"));
+
+/** @type {(route: Route, steps: Step[], place: HTMLElement) => Promise<void>} */
+async function carryOut(route, steps, place) {
+  const { name, query, signal } = route;
+  // If versioning was suspended since the preview, a deletion could destroy an object.
+  if (!await isEnabled(route)) return void put(place, needsVersioning(name));
+  let [started, done, isStopped] = [0, 0, false];
+  /** @type {{ key: string, problem: unknown }[]} */
+  const failures = [];
+  const [bar, status] = [h("progress", { max: steps.length, value: 0, "aria-label": "Progress of the rewind" }), h("p")];
+  const stop = button("Stop", () => isStopped = stop.disabled = true);
+  put(place, h("h2", {}, "Rewinding. Keep this page open."), bar, status, stop);
+  stop.focus();
+  await Promise.all(Array.from({ length: AT_ONCE }, async () => {
+    while (started < steps.length && !isStopped && !signal.aborted) {
+      const { key, action, version_id } = steps[started++];
+      try {
+        await (action === "delete" ? ask("DELETE", at(name, "objects", key)) : ask("POST", at(name, "restore", key), { query: { version_id } }));
+        done += 1;
+      } catch (problem) {
+        failures.push({ key, problem });
+      }
+      bar.value = done + failures.length;
+      status.textContent = `${count(bar.value)} of ${count(steps.length)}`;
+    }
+  }));
+  const isComplete = done === steps.length;
+  const result = h("h2", { tabindex: -1 }, isComplete ? `Rewound ${counted(done, "object")}.` : `Rewound only ${count(done)} of ${counted(steps.length, "object")}.`);
+  put(place, result,
+    failures.length > 0 && [h("p", { class: "break" }, `${count(failures.length)} failed. The first was ${failures[0].key}:`), problemSheet(failures[0].problem)],
+    h("p", {}, "What the rewind replaced is still in each object's history."),
+    h("div", { class: "row" }, h("a", { class: "button", href: paths.bucket(name, { prefix: query.get("prefix") }) }, "Show the objects"),
+      !isComplete && h("a", { class: "button", href: location.href }, "Preview what is left")));
+  result.focus();
+}
+
+/** @type {(route: Route, plan: Step[], place: HTMLElement) => void} */
+function showPlan(route, plan, place) {
+  const { name, query } = route;
+  const time = when(query.get("to"));
+  if (!plan.length) return void put(place, empty(`Nothing has changed since ${time}.`));
+  /** @type {(action: Step["action"]) => number} */
+  const total = (action) => plan.filter((step) => step.action === action).length;
+  const asked = h("div");
+  const keepsNewer = h("input", { type: "checkbox", on: { change: () => put(asked) } });
+  const question = () => {
+    const steps = plan.filter((step) => step.action !== "delete" || !keepsNewer.checked);
+    const size = steps.reduce((sum, step) => sum + (step.action === "delete" ? 0 : step.size), 0);
+    put(asked, steps.length === 0 ? h("p", { role: "status" }, "That leaves nothing to do.") : confirm({
+      question: `Rewind ${counted(steps.length, "object")} of ${name} to ${time}?`, word: steps.length, button: `Rewind ${counted(steps.length, "object")}`,
+      detail: `Nothing is destroyed. The restored versions are copies, and take ${bytes(size)}.`, refuse: "Cancel",
+      act: () => carryOut(route, steps, place).catch((problem) => put(place, problemSheet(problem))),
+    }));
+  };
+  put(place, h("h2", {}, `Since ${time}: ${count(total("restore"))} overwritten, ${count(total("undelete"))} deleted, ${count(total("delete"))} new`),
+    h("div", { class: "row" }, button("Rewind…", question, "main"), total("delete") > 0 && h("label", {}, keepsNewer, " Keep the new objects")), asked,
+    table("What a rewind changes", [["Key"], ["Change"], ["Size", "num optional"], ["Written", "optional"]], plan.slice(0, ROWS_MAX).map((step) => [
+      h("a", { href: pagePath(name, "history", { key: step.key }), class: "break" }, step.key), ACTIONS[step.action],
+      step.action === "delete" ? "" : bytes(step.size), step.action === "delete" ? "" : when(step.modified)])),
+    plan.length > ROWS_MAX && h("p", { class: "dim" }, `And ${count(plan.length - ROWS_MAX)} more.`));
+}
+
+/** @type {(main: HTMLElement, route: Route) => Promise<void>} */
+export async function show(main, route) {
+  const { name, query, signal } = route;
+  const [prefix, to] = [query.get("prefix") ?? "", query.get("to")];
+  const head = pageHead(name, prefix, "Rewind");
+  if (!await isEnabled(route)) return void put(main, head, h("div", { class: "sheet" }, needsVersioning(name)));
+  const time = timeInput(to ?? new Date(Date.now() - 3600_000).toISOString());
+  const place = h("section", { class: "sheet", "aria-label": "Plan", hidden: !to });
+  put(main, head, h("div", { class: "sheet" }, h("p", {}, "Makes these objects what they were at an earlier time. The preview changes nothing."),
+    formRow(() => go(pagePath(name, "rewind", { prefix, to: new Date(time.value).toISOString() })),
+      field("Back to (local time)", time), h("button", { class: "low" }, "Preview"))), place);
+  if (!to) return;
+  /** @type {Step[]} */
+  const plan = [];
+  let after = /** @type {string | null} */ (null);
+  let examined = 0;
+  try {
+    do {
+      put(place, h("p", { role: "status" }, `${count(examined)} keys so far…`));
+      /** @type {{ changes: Step[], examined: number, next: string | null }} */
+      const page = await get(restPath(name, "rewind"), { to, prefix, after }, signal);
+      plan.push(...page.changes);
+      examined += page.examined;
+      after = page.next;
+    } while (after && plan.length <= STEPS_MAX);
+  } catch (problem) {
+    return void put(place, problemSheet(problem));
+  }
+  if (!after) return showPlan(route, plan, place);
+  put(place, empty(`More than ${count(STEPS_MAX)} objects have changed. Rewind a smaller folder, or run:`,
+    command(`holdfast rewind ${quoted(`hf://${name}/${prefix}`)} --to ${quoted(to)}`)));
+}
