@@ -37,12 +37,13 @@ error_codes! {
         MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch
         AccessControlListNotSupported InvalidBucketAclWithObjectOwnership MalformedACLError InvalidRedirectLocation
         MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress InvalidTag
-        InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets;
+        InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets IllegalVersioningConfigurationException;
     FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch QuotaExceeded;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration
         ObjectLockConfigurationNotFoundError ReplicationConfigurationNotFoundError
-        OwnershipControlsNotFoundError ServerSideEncryptionConfigurationNotFoundError NoSuchConfiguration;
+        OwnershipControlsNotFoundError ServerSideEncryptionConfigurationNotFoundError NoSuchConfiguration
+        NoSuchObjectLockConfiguration;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
     CONFLICT: BucketAlreadyExists BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict InvalidBucketState
         OperationAborted;
@@ -76,7 +77,7 @@ impl ErrorCode {
 pub struct S3Error {
     pub code: ErrorCode,
     pub message: String,
-    /// Further elements of the error document, such as `StringToSign`.
+    /// Further elements of the error document, such as `StringToSign`. A name in lower case is a header.
     pub details: Vec<(&'static str, String)>,
 }
 

@@ -12,9 +12,12 @@ use crate::encoding::time::iso_date;
 use crate::encoding::url::encode_path;
 use crate::encoding::xml::{Element, malformed};
 use crate::error::{ErrorCode, S3Error, S3Result};
+use crate::model::versions::VersionName;
 
 const RULES_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
+/// The MD5 of no bytes, which AWS reports for a delete marker.
+const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 pub const NOTIFICATION: &ConfigurationKind = &ConfigurationKind {
     name: "notification",
@@ -59,8 +62,10 @@ impl EventName {
     pub const PUT_TAGS: Self = Self("ObjectTagging:Put");
     pub const DELETE_TAGS: Self = Self("ObjectTagging:Delete");
     pub const PUT_ACL: Self = Self("ObjectAcl:Put");
-    /// The last two never happen in a bucket without versioning.
-    const ALL: [Self; 11] = [
+    pub const MARK: Self = Self("ObjectRemoved:DeleteMarkerCreated");
+    pub const EXPIRE_MARK: Self = Self("LifecycleExpiration:DeleteMarkerCreated");
+    pub const PUT_RETENTION: Self = Self("ObjectRetention:Put");
+    const ALL: [Self; 12] = [
         Self::PUT,
         Self::POST,
         Self::COPY,
@@ -70,13 +75,14 @@ impl EventName {
         Self::PUT_TAGS,
         Self::DELETE_TAGS,
         Self::PUT_ACL,
-        Self("ObjectRemoved:DeleteMarkerCreated"),
-        Self("LifecycleExpiration:DeleteMarkerCreated"),
+        Self::MARK,
+        Self::EXPIRE_MARK,
+        Self::PUT_RETENTION,
     ];
 
-    /// Events of tags and ACLs concern a sibling that was written earlier.
+    /// Events of tags, ACLs and retention concern a sibling that was written earlier.
     fn is_about_metadata(self) -> bool {
-        [Self::PUT_TAGS, Self::DELETE_TAGS, Self::PUT_ACL].contains(&self)
+        [Self::PUT_TAGS, Self::DELETE_TAGS, Self::PUT_ACL, Self::PUT_RETENTION].contains(&self)
     }
 
     fn matching(pattern: &str) -> S3Result<Vec<Self>> {
@@ -92,7 +98,8 @@ impl EventName {
             };
             let error = ErrorCode::InvalidArgument.because(format!(
                 "The event {:.80} is not supported. Use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
-                 s3:LifecycleExpiration:*, s3:ObjectTagging:* or s3:ObjectAcl:Put, or a single event of these.{hint}",
+                 s3:LifecycleExpiration:*, s3:ObjectTagging:*, s3:ObjectAcl:Put or s3:ObjectRetention:Put, or a \
+                 single event of these.{hint}",
                 pattern.trim()
             ));
             return Err(error.with("ArgumentName", "Event").with("ArgumentValue", pattern));
@@ -242,6 +249,12 @@ impl NotificationRule {
         if let Some((_, etag)) = event.content {
             object["eTag"] = etag.into();
         }
+        if [EventName::MARK, EventName::EXPIRE_MARK].contains(&event.name) {
+            object["eTag"] = EMPTY_ETAG.into();
+        }
+        if let Some(version) = event.version {
+            object["versionId"] = version.to_string().into();
+        }
         // The sequence belongs to the write of the sibling, so it cannot order later changes of the
         // tags.
         if !event.name.is_about_metadata() {
@@ -251,7 +264,7 @@ impl NotificationRule {
             }
         }
         let name = format!("{}{}", if event.has_minio_form { "s3:" } else { "" }, event.name.0);
-        let is_basic = event.name == EventName::DELETE || event.name.0.starts_with("ObjectCreated");
+        let is_basic = event.name.0.starts_with("ObjectRemoved") || event.name.0.starts_with("ObjectCreated");
         let bucket = json!({
             "name": event.bucket,
             "ownerIdentity": { "principalId": event.owner },
@@ -302,6 +315,8 @@ pub struct ObjectEvent<'a> {
     pub bucket: &'a str,
     pub owner: &'a str,
     pub key: &'a str,
+    /// `None` in a bucket without versions.
+    pub version: Option<VersionName>,
     /// Size and ETag.
     pub content: Option<(u64, &'a str)>,
     /// Orders the writes of one key.
@@ -400,6 +415,7 @@ mod tests {
             bucket: "photos",
             owner: "",
             key,
+            version: None,
             content: Some((4, "e")),
             sequence: 1,
         })

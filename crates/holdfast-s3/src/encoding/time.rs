@@ -41,7 +41,13 @@ pub fn http_date(unix_ms: u64) -> String {
 /// Unix seconds of a time in ISO 8601, with or without separators.
 #[must_use]
 pub fn parse_iso_date(text: &str) -> Option<u64> {
-    Some(text.parse::<Timestamp>().ok()?.as_second().max(0).unsigned_abs())
+    parse_iso_date_ms(text).map(|unix_ms| unix_ms / 1000)
+}
+
+/// The same in Unix milliseconds.
+#[must_use]
+pub fn parse_iso_date_ms(text: &str) -> Option<u64> {
+    Some(text.parse::<Timestamp>().ok()?.as_millisecond().max(0).unsigned_abs())
 }
 
 /// Unix seconds of a time in any of the three forms of RFC 9110 §5.6.7, or in that of mail

@@ -1,6 +1,6 @@
 //! Parses requests that have an XML document.
 
-use super::{MODE_HEADER, S3Operation, Unset, boolean, check_version, objects};
+use super::{MODE_HEADER, S3Operation, Unset, boolean, objects};
 use crate::configuration::tags::document_of_new_bucket;
 use crate::encoding::xml::{Element, malformed};
 use crate::encoding::{headers, xml};
@@ -13,6 +13,7 @@ use crate::model::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::model::names;
 use crate::model::preconditions::unquoted;
 use crate::model::tags::Tags;
+use crate::model::versions::VersionName;
 use crate::model::write_conditions::{WriteConditions, parse_size, parse_time};
 use crate::request::S3Head;
 
@@ -33,6 +34,7 @@ pub(crate) fn put_request_payment(_: &S3Head, document: &[u8]) -> S3Result<S3Ope
 }
 
 pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
+    const LOCK_HEADER: &str = "x-amz-bucket-object-lock-enabled";
     let is_strict = match request.header(MODE_HEADER).as_deref() {
         None | Some("available") => false,
         Some("strict") => true,
@@ -44,11 +46,15 @@ pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Ope
             ));
         }
     };
+    let has_lock = request.header(LOCK_HEADER).map_or(Ok(false), |text| {
+        boolean(&text).ok_or_else(|| S3Error::invalid_argument(LOCK_HEADER, &text, "must be true or false"))
+    })?;
     if document.is_empty() {
         return Ok(S3Operation::CreateBucket {
             region: None,
             tags: None,
             is_strict,
+            has_lock,
         });
     }
     let mut root = xml::parse(document, "CreateBucketConfiguration")?;
@@ -66,6 +72,7 @@ pub(crate) fn create_bucket(request: &S3Head, document: &[u8]) -> S3Result<S3Ope
         tags,
         region: region.filter(|region| !region.is_empty()),
         is_strict,
+        has_lock,
     })
 }
 
@@ -80,7 +87,11 @@ pub struct DeleteList {
 #[derive(Debug)]
 pub struct DeleteEntry {
     pub key: String,
-    pub version: Option<String>,
+    /// The id as it was sent, which the answer repeats.
+    pub(crate) version_text: Option<String>,
+    pub version: Option<VersionName>,
+    /// The delete marker that the deletion has made or removed.
+    pub marker: Option<VersionName>,
     pub conditions: WriteConditions,
     /// Why the key is not deleted. An entry that is refused has this from the start.
     pub error: Option<S3Error>,
@@ -113,11 +124,13 @@ pub(crate) fn delete_objects(request: &S3Head, document: &[u8]) -> S3Result<S3Op
 
 fn delete_entry(mut object: Element) -> S3Result<DeleteEntry> {
     let key = object.take_required("Key")?;
-    let version = object.take_text("VersionId")?.filter(|id| !id.is_empty());
+    let version_text = object.take_text("VersionId")?.filter(|id| !id.is_empty());
     let (etag, size) = (object.take_text("ETag")?, object.take_text("Size")?);
     let modified = object.take_text("LastModifiedTime")?;
     object.finish()?;
-    let checked = names::check_key(&key).and(check_version(version.as_deref(), true));
+    let parse = |text| VersionName::parse(text).map_err(|_| S3Error::no_such_version(&key, text));
+    let version = version_text.as_deref().map(parse).transpose();
+    let checked = names::check_key(&key).and(version.clone().map(drop));
     let conditions = checked.and_then(|()| {
         Ok(WriteConditions {
             size: parse_size("Size", size.as_deref())?,
@@ -127,7 +140,9 @@ fn delete_entry(mut object: Element) -> S3Result<DeleteEntry> {
     });
     Ok(DeleteEntry {
         key,
-        version,
+        version_text,
+        version: version.unwrap_or_default(),
+        marker: None,
         error: conditions.as_ref().err().cloned(),
         conditions: conditions.unwrap_or_default(),
     })

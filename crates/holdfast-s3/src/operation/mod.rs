@@ -1,5 +1,5 @@
 //! What a request asks for, as types, and the [`table`] that finds the parser of each request.
-//! Bucket and key stay in the [`crate::request::S3Head`].
+//! Bucket, key and version id stay in the [`crate::request::S3Head`].
 
 pub mod access;
 pub mod acls;
@@ -9,12 +9,13 @@ mod form;
 pub mod listings;
 pub mod objects;
 pub mod table;
+pub mod versions;
 
 use std::ops::Range;
 
 use crate::configuration::ConfigurationKind;
 use crate::encoding::headers::boolean;
-use crate::error::{ErrorCode, S3Error, S3Result};
+use crate::error::ErrorCode;
 use crate::form::FormSuccess;
 use crate::model::checksum::UploadChecksum;
 use crate::model::multipart::{UploadCompletion, UploadName};
@@ -35,6 +36,7 @@ pub enum S3Operation {
     CreateBucket {
         region: Option<String>,
         is_strict: bool,
+        has_lock: bool,
         /// The document of its tags.
         tags: Option<String>,
     },
@@ -65,6 +67,8 @@ pub enum S3Operation {
     ListMultipartUploads(UploadsQuery),
     Access(access::AccessOperation),
     Acl(acls::AclOperation),
+    Versioning(versions::VersioningOperation),
+    Lock(versions::LockOperation),
     /// Reads or removes a setting that Holdfast does not have.
     Unset(Unset),
 }
@@ -99,15 +103,4 @@ pub enum Unset {
     Deleted,
     /// A put has asked for what holds anyway.
     Unchanged,
-}
-
-/// An object in a bucket without versioning has one version, `null`.
-pub(crate) fn check_version(version: Option<&str>, is_deletion: bool) -> S3Result<()> {
-    match version {
-        None | Some("null") => Ok(()),
-        Some(_) if is_deletion => Err(S3Error::not_implemented("Deleting a version by its id")),
-        Some(id) => Err(ErrorCode::NoSuchVersion
-            .because("The specified version does not exist.")
-            .with("VersionId", id)),
-    }
 }

@@ -3,8 +3,8 @@
 use http::header::{IF_RANGE, RANGE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
+use super::S3Operation;
 use super::listings::PartsQuery;
-use super::{S3Operation, check_version};
 use crate::encoding::name_list::lists;
 use crate::encoding::{headers, url};
 use crate::error::ErrorCode::InvalidRequest;
@@ -15,6 +15,7 @@ use crate::model::multipart::{UploadName, part_number};
 use crate::model::object_headers::WEBSITE_REDIRECT;
 use crate::model::preconditions::Preconditions;
 use crate::model::range::ByteRange;
+use crate::model::versions::VersionName;
 use crate::model::write_conditions::{WriteConditions, parse_time};
 use crate::model::{names, object_headers};
 use crate::request::{S3Head, header_line};
@@ -120,6 +121,8 @@ pub(crate) fn delete(request: &S3Head) -> S3Result<S3Operation> {
 pub struct CopyFrom {
     pub bucket: String,
     pub key: String,
+    /// `None`: the current version.
+    pub version: Option<VersionName>,
     pub expected_owner: Option<String>,
     /// The customer's key, if the source needs one.
     pub encryption: Option<Encryption>,
@@ -159,10 +162,10 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     names::check_bucket_name(bucket)
         .and(names::check_key(key))
         .map_err(|_| invalid())?;
-    check_version(version, false)?;
     Ok(CopyFrom {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
+        version: version.map(VersionName::parse).transpose()?,
         encryption: Encryption::of_customer(&request.head.headers, "x-amz-copy-source-server-side-encryption")?,
         is_unchanged_target: false,
         expected_owner: request.header("x-amz-source-expected-bucket-owner").map(String::from),
@@ -190,7 +193,9 @@ pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
     ];
     let is_changed =
         replaces_headers || source.encryption.is_some() || changes.iter().any(|name| request.header(*name).is_some());
-    source.is_unchanged_target = source.bucket == request.bucket && source.key == request.key && !is_changed;
+    // A copy of an earlier version onto its own key restores that version.
+    let is_target = source.bucket == request.bucket && source.key == request.key && source.version.is_none();
+    source.is_unchanged_target = is_target && !is_changed;
     let options = CopyChanges {
         headers: object_headers::from_request(&request.head.headers)?,
         replaces_headers,

@@ -63,11 +63,10 @@ const ACTIONS_OF_OTHER_NAME: &[(&str, &str)] = &[
     ("UploadPartCopy", "PutObject"),
     ("CompleteMultipartUpload", "PutObject"),
     ("DeleteObjects", "DeleteObject"),
-    // Without versioning all listings show the same, so a `Deny` of one must cover the others.
     ("HeadBucket", "ListBucket"),
     ("ListObjects", "ListBucket"),
     ("ListObjectsV2", "ListBucket"),
-    ("ListObjectVersions", "ListBucket"),
+    ("ListObjectVersions", "ListBucketVersions"),
     ("ListBuckets", "ListAllMyBuckets"),
     ("ListMultipartUploads", "ListBucketMultipartUploads"),
     ("ListParts", "ListMultipartUploadParts"),
@@ -78,6 +77,7 @@ const ACTIONS_OF_OTHER_NAME: &[(&str, &str)] = &[
     ("GetBucketNotificationConfiguration", "GetBucketNotification"),
     ("GetBucketReplication", "GetReplicationConfiguration"),
     ("GetObjectLockConfiguration", "GetBucketObjectLockConfiguration"),
+    ("PutObjectLockConfiguration", "PutBucketObjectLockConfiguration"),
     ("GetPublicAccessBlock", "GetBucketPublicAccessBlock"),
     ("PutPublicAccessBlock", "PutBucketPublicAccessBlock"),
     ("DeletePublicAccessBlock", "PutBucketPublicAccessBlock"),
@@ -106,6 +106,36 @@ const ACTIONS_OF_OTHER_NAME: &[(&str, &str)] = &[
     ("GetBucketMetricsConfiguration", "GetMetricsConfiguration"),
     ("ListBucketMetricsConfigurations", "GetMetricsConfiguration"),
 ];
+
+/// The actions that have a counterpart for requests about versions, each with that counterpart.
+const VERSION_ACTIONS: [(&str, &str); 8] = [
+    ("GetObject", "GetObjectVersion"),
+    ("DeleteObject", "DeleteObjectVersion"),
+    ("GetObjectAcl", "GetObjectVersionAcl"),
+    ("PutObjectAcl", "PutObjectVersionAcl"),
+    ("GetObjectTagging", "GetObjectVersionTagging"),
+    ("PutObjectTagging", "PutObjectVersionTagging"),
+    ("DeleteObjectTagging", "DeleteObjectVersionTagging"),
+    ("ListBucket", "ListBucketVersions"),
+];
+
+/// The action by which a request is judged. In a bucket that never had versioning, the id `null` and the
+/// listing of versions show nothing that the plain requests do not show, so they need no other action.
+pub fn judged_action(action: &'static str, names_version: bool, bucket_has_versions: bool) -> &'static str {
+    if !bucket_has_versions {
+        return plain_action(action);
+    }
+    let found = VERSION_ACTIONS
+        .iter()
+        .find(|(plain, _)| names_version && *plain == action);
+    found.map_or(action, |(_, of_version)| of_version)
+}
+
+/// `GetObject` for `GetObjectVersion`, and so on. Other actions stay as they are.
+pub fn plain_action(action: &str) -> &str {
+    let found = VERSION_ACTIONS.iter().find(|(_, of_version)| *of_version == action);
+    found.map_or(action, |(plain, _)| plain)
+}
 
 pub(crate) fn all() -> impl Iterator<Item = &'static str> {
     ACTIONS.split_ascii_whitespace()
@@ -143,12 +173,11 @@ pub(super) fn meant_by(text: &str) -> Option<&'static str> {
 pub(super) fn unasked_variant<'a>(actions: &[&'a str]) -> Option<&'a str> {
     let lacks_base = |action: &&str| {
         let base = match *action {
-            "GetObjectVersion" | "GetObjectAttributes" => "GetObject",
-            "DeleteObjectVersion" => "DeleteObject",
-            "ListBucketVersions" => "ListBucket",
+            "GetObjectAttributes" => "GetObject",
+            "GetObjectVersionAttributes" => "GetObjectVersion",
             _ => return false,
         };
-        !actions.contains(&base)
+        !actions.contains(&base) && !actions.contains(&plain_action(base))
     };
     actions.iter().copied().find(lacks_base)
 }

@@ -119,6 +119,7 @@ impl ConditionKey {
             Fact::ObjectTag => request
                 .object_tags
                 .map_or(Values::MISSING, |tags| Values::of_tag(tags.ask(), self.suffix())),
+            Fact::Version => Values::of_option(request.version.map(|version| version.to_string())),
             Fact::Write(fact) => fact.values(request, self.suffix()),
             Fact::Absent(_) => Values::MISSING,
         }

@@ -36,6 +36,7 @@ pub(super) enum Fact {
     Delimiter,
     MaxKeys,
     ObjectTag,
+    Version,
     Write(WriteFact),
     /// No request has the key, because Holdfast has none of what is named here.
     Absent(&'static str),
@@ -59,6 +60,10 @@ pub(super) enum WriteFact {
     Header(&'static str),
     RequestTag,
     RequestTagKeys,
+    LockMode,
+    LockUntil,
+    LockDays,
+    LegalHold,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,6 +92,7 @@ const VERSIONED: &str = "GetObjectVersion GetObjectVersionAcl GetObjectVersionAt
     GetObjectVersionTorrent PutObjectVersionAcl PutObjectVersionTagging DeleteObjectVersion \
     DeleteObjectVersionTagging GetObjectVersionAnnotation PutObjectVersionAnnotation DeleteObjectVersionAnnotation \
     ListObjectVersionAnnotations";
+const LOCK: &str = "PutObject PutObjectRetention PutObjectLegalHold BypassGovernanceRetention ReplicateObject";
 const CANNED_ACLS: &str = "private public-read public-read-write authenticated-read aws-exec-read bucket-owner-read \
     bucket-owner-full-control log-delivery-write";
 
@@ -154,9 +160,14 @@ const LATER_KEYS: &[Row] = &[
     ("s3:authType", Fact::AuthType, OneOf("REST-HEADER REST-QUERY-STRING POST"), ALL),
     ("s3:signatureAge", Fact::SignatureAge, Number, ALL),
     ("s3:x-amz-content-sha256", Fact::ContentSha256, Text, ALL),
-    ("s3:if-match", Fact::Write(WriteFact::IfMatch), Text, "PutObject DeleteObject"),
+    ("s3:if-match", Fact::Write(WriteFact::IfMatch), Text, "PutObject DeleteObject DeleteObjectVersion"),
     ("s3:if-none-match", Fact::Write(WriteFact::IfNoneMatch), OneOf("*"), "PutObject"),
     ("s3:ObjectCreationOperation", Fact::Write(WriteFact::CreatesObject), Bool, "PutObject"),
+    ("s3:versionid", Fact::Version, Text, VERSIONED),
+    ("s3:object-lock-mode", Fact::Write(WriteFact::LockMode), OneOf("GOVERNANCE COMPLIANCE"), LOCK),
+    ("s3:object-lock-retain-until-date", Fact::Write(WriteFact::LockUntil), Date, LOCK),
+    ("s3:object-lock-remaining-retention-days", Fact::Write(WriteFact::LockDays), Number, LOCK),
+    ("s3:object-lock-legal-hold", Fact::Write(WriteFact::LegalHold), OneOf("ON OFF"), LOCK),
 ];
 
 /// Keys that no request has: their names, their actions, and what Holdfast lacks.
@@ -167,10 +178,7 @@ const ABSENT_KEYS: &[(&str, &str, &str)] = &[
       s3:resourceArnBeingAuthorized s3:logType", ALL, "requests by services of AWS"),
     ("aws:MultiFactorAuthAge", ALL, "multi-factor authentication"),
     ("aws:PrincipalTag/ aws:SourceIdentity", ALL, "tags or source identities on principals"),
-    ("s3:versionid", VERSIONED, "versions"),
-    ("s3:object-lock-mode s3:object-lock-legal-hold s3:object-lock-retain-until-date \
-      s3:object-lock-remaining-retention-days s3:object-lock-event-hold s3:object-lock-event-hold-duration-days",
-        "PutObject PutObjectRetention PutObjectLegalHold ReplicateObject", "object lock"),
+    ("s3:object-lock-event-hold s3:object-lock-event-hold-duration-days", LOCK, "event holds"),
     ("s3:DataAccessPointArn s3:DataAccessPointAccount s3:AccessPointNetworkOrigin s3:AccessPointTag/", ALL,
         "access points"),
     ("s3:AccessGrantsInstanceArn s3:AccessGrantScope s3:AccessGrantsLocationScope", ALL, "access grants"),

@@ -32,7 +32,9 @@ use ipnet::IpNet;
 
 use crate::model::acl::RequestedAcl;
 use crate::model::encryption::Encryption;
+use crate::model::lock::ObjectLock;
 use crate::model::tags::Tags;
+use crate::model::versions::VersionName;
 use crate::model::write_conditions::WriteConditions;
 use crate::policy::condition::Condition;
 use crate::policy::keys::{ConditionKey, Fact};
@@ -41,7 +43,7 @@ use crate::policy::principal::Principal;
 use crate::policy::review::Findings;
 use crate::signature::SignatureFacts;
 
-pub use actions::action_of;
+pub use actions::{action_of, judged_action, plain_action};
 pub use pattern::RequestSteps;
 
 /// A policy is public if its networks together have more IPv4 addresses than four of the size /8.
@@ -73,6 +75,7 @@ pub struct PolicyRequest<'a> {
     pub action: &'a str,
     /// `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
     pub resource: &'a str,
+    pub version: Option<VersionName>,
     pub listing: Option<crate::request::ListingScope<'a>>,
     pub source: Option<IpAddr>,
     pub is_tls: bool,
@@ -100,6 +103,8 @@ pub struct PolicyRequest<'a> {
     pub write_conditions: Option<&'a WriteConditions>,
     /// The ACL that it sets. `None`: that of its headers.
     pub acl: Option<&'a RequestedAcl>,
+    /// The retention or the legal hold that it sets, or that its upload has. `None`: those of its headers.
+    pub lock: Option<ObjectLock>,
     /// The tags that it writes. `None`: those of its header.
     pub request_tags: Option<&'a Tags>,
     /// `None`: the action has no object, or may replace it.
@@ -185,7 +190,13 @@ impl Statement {
     }
 
     fn applies(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
-        self.has_action(request.action)
+        // Otherwise enabling versioning would open a way around each `Deny` that was written before.
+        let denies_plain_action = || {
+            self.effect == Permission::Denied
+                && !self.actions.is_negated
+                && self.has_action(plain_action(request.action))
+        };
+        (self.has_action(request.action) || denies_plain_action())
             && self.is_about(request)
             && self
                 .resources

@@ -8,9 +8,9 @@ use crate::model::names::{check_bucket_name, check_key};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyRight {
-    /// Get and list objects.
+    /// Get and list objects and their versions.
     Read,
-    /// Put and delete objects.
+    /// Put and delete objects. It removes no version, so a versioned bucket survives the theft of such a key.
     Write,
     /// Everything, also creating and deleting the buckets and changing their policies.
     Admin,
@@ -67,7 +67,14 @@ impl KeyScope {
 
         let mut statements = vec![allow(&["s3:GetBucketLocation"], &buckets)];
         if has(KeyRight::Read) {
-            let mut list = allow(&["s3:ListBucket", "s3:ListBucketMultipartUploads"], &buckets);
+            let mut list = allow(
+                &[
+                    "s3:ListBucket",
+                    "s3:ListBucketVersions",
+                    "s3:ListBucketMultipartUploads",
+                ],
+                &buckets,
+            );
             if !self.prefix.is_empty() {
                 // HeadBucket has no prefix, and many tools begin with it.
                 list["Condition"] = json!({"StringLikeIfExists": {"s3:prefix": keys}});

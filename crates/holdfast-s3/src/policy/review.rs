@@ -147,8 +147,8 @@ impl Findings {
         self.is_new |= statement.patterns().any(Pattern::has_new_variables);
         if denies && let Some(action) = actions::unasked_variant(&actions) {
             self.warn(&format!(
-                "a Deny of s3:{action} stops nothing: s3:GetObject, s3:DeleteObject and s3:ListBucket also decide on \
-                 requests for versions and attributes"
+                "a Deny of s3:{action} stops nothing: s3:GetObject and s3:GetObjectVersion decide on requests for \
+                 attributes"
             ));
         }
         if denies || holder == PolicyHolder::AccessKey {

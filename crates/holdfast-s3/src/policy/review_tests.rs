@@ -80,7 +80,7 @@ fn what_grants_less_or_more_than_it_seems_is_warned_about() {
             "neither allow nor deny",
         ),
         (
-            json!({"Effect": "Deny", "Action": "s3:DeleteObjectVersion"}),
+            json!({"Effect": "Deny", "Action": "s3:GetObjectAttributes"}),
             false,
             "stops nothing",
         ),
@@ -97,9 +97,9 @@ fn what_grants_less_or_more_than_it_seems_is_warned_about() {
         ),
         (when("*", "NumericGreaterThan", "s3:signatureAge", "1"), false, "SigV2"),
         (
-            when("s3:PutObject", "Null", "s3:object-lock-mode", "true"),
+            when("s3:PutObject", "Null", "s3:object-lock-event-hold", "true"),
             false,
-            "object lock",
+            "event holds",
         ),
         (json!({"Principal": {"AWS": "111122223333"}}), false, "grants nothing"),
         (json!({"Action": "s3:PutObject"}), false, "every access key"),

@@ -1,16 +1,18 @@
-//! The values of the condition keys that describe a write: its ACL, encryption, tags and preconditions.
+//! The values of the condition keys that describe a write: its ACL, encryption, tags, lock and preconditions.
 //!
 //! A part or a completion has none of these in its own headers. It is judged by what its upload has
 //! stored, so that a policy also binds uploads that began before it.
 
 use std::borrow::Cow;
 
+use crate::encoding::time::iso_date;
 use crate::encoding::{headers, url};
 use crate::model::acl::AclPermission::{FullControl, Read, Write};
 use crate::model::acl::{Acl, AclPermission, GROUP_URI, Grantee, RequestedAcl};
 use crate::model::encryption::{
     CUSTOMER_ALGORITHM_HEADER, Encryption, KMS_KEY_DEFAULT, KMS_KEY_HEADER, SSE_HEADER, key_name,
 };
+use crate::model::lock::{ObjectLock, hold_name};
 use crate::model::tags::Tags;
 use crate::model::write_conditions::{EtagList, WriteConditions};
 use crate::model::{acl, object_headers, tags};
@@ -19,6 +21,7 @@ use crate::policy::context::{Reading, Values};
 use crate::policy::keys::WriteFact;
 
 const CANNED_HEADER: &str = "x-amz-acl";
+const DAY_S: u64 = 86_400;
 
 type Grant = (AclPermission, Grantee);
 
@@ -37,7 +40,12 @@ impl WriteFact {
     }
 
     pub(super) fn values<'a>(self, request: &PolicyRequest<'a>, tag: &str) -> Values<'a> {
-        if request.continues_upload && self.describes_object() {
+        let is_of_lock = matches!(
+            self,
+            Self::LockMode | Self::LockUntil | Self::LockDays | Self::LegalHold
+        );
+        // This crate cannot decode a stored lock, so the caller passes that of an upload as the request's own.
+        if request.continues_upload && self.describes_object() && !(is_of_lock && request.lock.is_some()) {
             return request
                 .upload
                 .map_or(Values::Unknown, |stored| self.of_upload(stored, tag));
@@ -87,6 +95,14 @@ impl WriteFact {
                 Values::of_option(header("x-amz-storage-class").map(|class| class.to_ascii_uppercase()))
             }
             Self::Stored(name) | Self::Header(name) => Values::One(header(name)),
+            Self::LockMode => Values::of_option(lock(request).retention.map(|it| it.mode.name())),
+            Self::LockUntil => Values::of_option(lock(request).retention.map(|it| iso_date(it.until_ms))),
+            // A day that has begun counts, so that "30 days from now" is 30 when the request arrives.
+            Self::LockDays => Values::of_option(lock(request).retention.map(|it| {
+                let remaining_s = (it.until_ms / 1_000).saturating_sub(request.now_s);
+                remaining_s.div_ceil(DAY_S).to_string()
+            })),
+            Self::LegalHold => Values::of_option(lock(request).legal_hold.map(hold_name)),
             Self::RequestTag | Self::RequestTagKeys => match request.request_tags {
                 Some(tags) => self.of_tags(tags, tag),
                 None => {
@@ -157,9 +173,16 @@ fn header<'a>(request: &PolicyRequest<'a>, name: &str) -> Reading<'a> {
 
 /// The same headers on a read are no conditions of a write.
 fn conditions(request: &PolicyRequest<'_>) -> WriteConditions {
-    let is_write = request.action.starts_with("PutObject") || request.action == "DeleteObject";
+    let is_write =
+        request.action.starts_with("PutObject") || matches!(request.action, "DeleteObject" | "DeleteObjectVersion");
     let sent = || WriteConditions::from_headers(request.headers.filter(|_| is_write)?).ok();
     request.write_conditions.cloned().or_else(sent).unwrap_or_default()
+}
+
+/// The lock that the request itself sets. A bucket's default retention does not count.
+fn lock(request: &PolicyRequest<'_>) -> ObjectLock {
+    let sent = || ObjectLock::from_headers(request.headers?).ok();
+    request.lock.or_else(sent).unwrap_or_default()
 }
 
 /// `BUCKET/KEY`, decoded as the copy decodes it.

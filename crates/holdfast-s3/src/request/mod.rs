@@ -17,6 +17,7 @@ use crate::error::{S3Error, S3Result};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::model::checksum::Algorithm;
 use crate::model::names;
+use crate::model::versions::VersionName;
 
 /// What the protocol must know of the server.
 #[derive(Clone, Debug)]
@@ -162,6 +163,12 @@ impl S3Head {
     /// A parameter of the query, decoded.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.query.get(name)
+    }
+
+    /// The version of the object that the request names.
+    pub fn version(&self) -> S3Result<Option<VersionName>> {
+        let text = self.query.get("versionId").filter(|_| !self.key.is_empty());
+        text.map(VersionName::parse).transpose()
     }
 
     /// What the request asks for if it is a listing.

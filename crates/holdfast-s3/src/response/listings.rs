@@ -1,10 +1,11 @@
-//! Pages of objects, uploads and parts.
+//! Pages of objects, versions, uploads and parts.
 
 use super::writes::WriteResult;
 use super::{Account, S3Response, document};
 use crate::encoding::xml::XmlWriter;
 use crate::model::checksum::{Algorithm, ChecksumType};
 use crate::model::multipart::UploadName;
+use crate::model::versions::VersionName;
 use crate::operation::listings::{ObjectsQuery, PageQuery, PartsQuery, Style, UploadsQuery, continuation_token};
 
 /// One page of a listing.
@@ -23,6 +24,15 @@ pub struct ObjectSummary<'a> {
     pub size: u64,
     pub modified_ms: u64,
     pub checksum: Option<(Algorithm, ChecksumType)>,
+    /// Only in a listing of versions.
+    pub version: Option<VersionSummary>,
+}
+
+#[derive(Clone, Copy)]
+pub struct VersionSummary {
+    pub name: VersionName,
+    pub is_latest: bool,
+    pub is_marker: bool,
 }
 
 pub struct UploadSummary<'a> {
@@ -35,12 +45,14 @@ pub struct UploadSummary<'a> {
     pub created_ms: u64,
 }
 
+/// `next_version` is the marker for the next page of versions, unless this page ends with a common prefix.
 #[must_use]
 pub fn objects(
     account: &Account,
     bucket: &str,
     query: &ObjectsQuery,
     page: &ListingPage<'_, ObjectSummary<'_>>,
+    next_version: Option<&str>,
 ) -> S3Response {
     let asked = &query.page;
     let is_versions = matches!(query.style, Style::Versions { .. });
@@ -70,28 +82,13 @@ pub fn objects(
                     asked.key(xml, "KeyMarker", Some(&asked.after));
                     xml.text("VersionIdMarker", version_marker);
                     asked.key(xml, "NextKeyMarker", page.next);
-                    xml.optional("NextVersionIdMarker", page.next.and(Some("null")));
+                    xml.optional("NextVersionIdMarker", next_version);
                 }
             }
-            asked.entries(
-                xml,
-                page,
-                if is_versions { "Version" } else { "Contents" },
-                |xml, object| {
-                    asked.key(xml, "Key", Some(object.key));
-                    if is_versions {
-                        xml.markup("<VersionId>null</VersionId><IsLatest>true</IsLatest>");
-                    }
-                    xml.date("LastModified", object.modified_ms);
-                    xml.etag_between("&quot;", object.etag);
-                    checksum_names(xml, object.checksum);
-                    xml.value("Size", object.size);
-                    if !matches!(query.style, Style::V2 { with_owner: false, .. }) {
-                        object_owner(xml, object.owner, account);
-                    }
-                    xml.storage_class();
-                },
-            );
+            let with_owner = !matches!(query.style, Style::V2 { with_owner: false, .. });
+            asked.entries(xml, page, |xml, object| {
+                object.write(xml, asked, with_owner.then_some(account));
+            });
         },
     )
 }
@@ -119,10 +116,12 @@ pub fn uploads(
             last.map(|upload| upload.name.to_string()).as_deref(),
         );
         xml.value("MaxUploads", asked.count_max);
-        asked.entries(xml, page, "Upload", |xml, upload| {
-            asked.key(xml, "Key", Some(upload.key));
-            upload.write(xml, account);
-            xml.date("Initiated", upload.created_ms);
+        asked.entries(xml, page, |xml, upload| {
+            xml.element("Upload", |xml| {
+                asked.key(xml, "Key", Some(upload.key));
+                upload.write(xml, account);
+                xml.date("Initiated", upload.created_ms);
+            });
         });
     })
 }
@@ -172,13 +171,7 @@ impl PageQuery {
     }
 
     /// Writes what was asked for, then the entries, then the common prefixes.
-    fn entries<T>(
-        &self,
-        xml: &mut XmlWriter,
-        page: &ListingPage<'_, T>,
-        name: &str,
-        write: impl Fn(&mut XmlWriter, &T),
-    ) {
+    fn entries<T>(&self, xml: &mut XmlWriter, page: &ListingPage<'_, T>, write: impl Fn(&mut XmlWriter, &T)) {
         self.key(xml, "Prefix", Some(&self.prefix));
         self.key(
             xml,
@@ -188,11 +181,41 @@ impl PageQuery {
         xml.optional("EncodingType", self.is_url_encoded.then_some("url"));
         xml.value("IsTruncated", page.next.is_some());
         for entry in &page.entries {
-            xml.element(name, |xml| write(xml, entry));
+            write(xml, entry);
         }
         for prefix in &page.prefixes {
             xml.element("CommonPrefixes", |xml| self.key(xml, "Prefix", Some(prefix)));
         }
+    }
+}
+
+impl ObjectSummary<'_> {
+    /// Without `bucket_owner`, the entry names no owner.
+    fn write(&self, xml: &mut XmlWriter, asked: &PageQuery, bucket_owner: Option<&Account>) {
+        let (element, has_body) = match self.version {
+            None => ("Contents", true),
+            Some(version) if version.is_marker => ("DeleteMarker", false),
+            Some(_) => ("Version", true),
+        };
+        xml.element(element, |xml| {
+            asked.key(xml, "Key", Some(self.key));
+            if let Some(version) = self.version {
+                xml.text("VersionId", &version.name.to_string());
+                xml.value("IsLatest", version.is_latest);
+            }
+            xml.date("LastModified", self.modified_ms);
+            if has_body {
+                xml.etag_between("&quot;", self.etag);
+                checksum_names(xml, self.checksum);
+                xml.value("Size", self.size);
+            }
+            if let Some(account) = bucket_owner {
+                object_owner(xml, self.owner, account);
+            }
+            if has_body {
+                xml.storage_class();
+            }
+        });
     }
 }
 

@@ -6,6 +6,7 @@ mod configurations;
 pub mod listings;
 pub mod reads;
 pub mod sts;
+pub mod versions;
 pub mod writes;
 
 use bytes::Bytes;
@@ -44,16 +45,20 @@ pub fn empty(status: StatusCode) -> S3Response {
 /// The answer to a request for `path` that has failed.
 #[must_use]
 pub fn error(error: &S3Error, path: &str, request_id: &str) -> S3Response {
+    let is_header = |name: &str| name.starts_with(char::is_lowercase);
     let mut response = document("Error", |xml| {
         xml.text("Code", error.code.name());
         xml.text("Message", &error.message);
-        for (name, value) in &error.details {
+        for (name, value) in error.details.iter().filter(|(name, _)| !is_header(name)) {
             xml.text(name, value);
         }
         xml.text("Resource", path);
         xml.text("RequestId", request_id);
     });
     *response.status_mut() = error.code.status();
+    for (name, value) in error.details.iter().filter(|(name, _)| is_header(name)) {
+        headers::set(response.headers_mut(), *name, value);
+    }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         headers::set(response.headers_mut(), RETRY_AFTER, "1");
     }

@@ -125,7 +125,11 @@ pub fn deleted(list: &DeleteList) -> S3Response {
         for entry in deleted.chain(failed) {
             xml.element(if entry.error.is_some() { "Error" } else { "Deleted" }, |xml| {
                 xml.text("Key", &entry.key);
-                xml.optional("VersionId", entry.version.as_deref());
+                xml.optional("VersionId", entry.version_text.as_deref());
+                if let Some(marker) = entry.marker {
+                    xml.value("DeleteMarker", true);
+                    xml.text("DeleteMarkerVersionId", &marker.to_string());
+                }
                 if let Some(error) = &entry.error {
                     xml.text("Code", error.code.name());
                     xml.text("Message", &error.message);

@@ -44,9 +44,21 @@ impl RequestSigner<'_> {
 
     /// A URL that reads an object for so many seconds. `bucket_url` is `http://host:port/bucket`.
     pub fn presign(&self, bucket_url: &str, key: &str, expires_s: u64) -> S3Result<String> {
+        self.presign_version(bucket_url, key, None, expires_s)
+    }
+
+    /// Like [`Self::presign`], for a version instead of the current object.
+    pub fn presign_version(
+        &self,
+        bucket_url: &str,
+        key: &str,
+        version: Option<&str>,
+        expires_s: u64,
+    ) -> S3Result<String> {
+        let version = version.map_or(String::new(), |id| format!("&versionId={}", url::encode_component(id)));
         let url = format!(
             "{bucket_url}/{}?X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={}&X-Amz-Date={}&X-Amz-Expires={expires_s}\
-             &X-Amz-SignedHeaders=host",
+             &X-Amz-SignedHeaders=host{version}",
             url::encode_key(key),
             url::encode_component(&self.credential()),
             time::amz_date(self.now_s)

@@ -89,7 +89,7 @@ impl AclPermission {
     /// What the bucket's ACL must grant for an action of policies.
     pub fn on_bucket(action: &str) -> Option<Self> {
         match action {
-            "ListBucket" | "ListBucketMultipartUploads" => Some(Self::Read),
+            "ListBucket" | "ListBucketVersions" | "ListBucketMultipartUploads" => Some(Self::Read),
             "PutObject" | "DeleteObject" | "AbortMultipartUpload" | "ListMultipartUploadParts" => Some(Self::Write),
             "GetBucketAcl" => Some(Self::ReadAcp),
             "PutBucketAcl" => Some(Self::WriteAcp),
@@ -100,9 +100,9 @@ impl AclPermission {
     /// What the object's ACL must grant for an action of policies.
     pub fn on_object(action: &str) -> Option<Self> {
         match action {
-            "GetObject" => Some(Self::Read),
-            "GetObjectAcl" => Some(Self::ReadAcp),
-            "PutObjectAcl" => Some(Self::WriteAcp),
+            "GetObject" | "GetObjectVersion" => Some(Self::Read),
+            "GetObjectAcl" | "GetObjectVersionAcl" => Some(Self::ReadAcp),
+            "PutObjectAcl" | "PutObjectVersionAcl" => Some(Self::WriteAcp),
             _ => None,
         }
     }

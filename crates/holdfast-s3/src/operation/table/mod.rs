@@ -175,7 +175,6 @@ impl OperationRow {
 
     /// Parses a request that has passed [`OperationRow::check`], with its XML document if it has one.
     pub fn parse(&self, request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
-        crate::operation::check_version(request.query.get("versionId"), self.name == "DeleteObject")?;
         match self.parser {
             Parser::Head(parse) => parse(request),
             Parser::Document(parse) => parse(request, document),

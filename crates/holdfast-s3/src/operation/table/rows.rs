@@ -11,8 +11,10 @@ use crate::configuration::notification::NOTIFICATION;
 use crate::configuration::tags::BUCKET_TAGS;
 use crate::configuration::website::WEBSITE;
 use crate::error::{ErrorCode, S3Result};
+use crate::model::lock::BYPASS_HEADER;
 use crate::operation::Unset::{Deleted, Empty, Missing};
 use crate::operation::access::{self, AccessOperation};
+use crate::operation::versions::{self, LockOperation, VersioningOperation};
 use crate::operation::{S3Operation, Unset, acls, configurations, documents, listings, objects};
 use crate::request::S3Head;
 
@@ -43,7 +45,8 @@ const ACL: &str = "x-amz-acl x-amz-grant-read x-amz-grant-write x-amz-grant-read
     x-amz-grant-full-control";
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-*";
 const NEW_OBJECT: &str = "x-amz-tagging x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id \
-    x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-*";
+    x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-* \
+    x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 const NO_CONFIGURATION: Unset = Missing(ErrorCode::NoSuchConfiguration, "configuration with this id");
 const GRANTS: &str = "ID URI EmailAddress Permission";
@@ -65,7 +68,6 @@ const REPEATED: &str = "x-amz-meta-* x-amz-website-redirect-location x-amz-metad
 /// No object is archived, so none has such a status.
 const RESTORE_STATUS: &str = "x-amz-optional-object-attributes=RestoreStatus";
 const NO_ENTRIES: &str = "<IsTruncated>false</IsTruncated>";
-const NO_LOCK: Unset = Missing(ErrorCode::InvalidRequest, "Object Lock configuration");
 
 pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objects::put)
     .with_body(BodyKind::Data)
@@ -117,8 +119,15 @@ pub(crate) const ROWS: &[OperationRow] = &[
         .keeps(&["versionId", CHECKSUMS, ALGORITHM, "Key Value"]).refuses(CONDITIONS),
     row("DeleteObjectTagging", ("DELETE", Object, "tagging"), |_| Ok(S3Operation::SetObjectTags(None)))
         .keeps(&["versionId"]).refuses(CONDITIONS),
-    of_object("GetObjectRetention", "GET", "retention", NO_LOCK),
-    of_object("GetObjectLegalHold", "GET", "legal-hold", NO_LOCK),
+    row("GetObjectRetention", ("GET", Object, "retention"), |_| Ok(S3Operation::Lock(LockOperation::GetRetention)))
+        .keeps(&["versionId"]),
+    row("GetObjectLegalHold", ("GET", Object, "legal-hold"), |_| Ok(S3Operation::Lock(LockOperation::GetLegalHold)))
+        .keeps(&["versionId"]),
+    document("PutObjectRetention", ("PUT", Object, "retention"), versions::put_retention)
+        .keeps(&["versionId", CHECKSUMS, ALGORITHM, BYPASS_HEADER, "Mode RetainUntilDate"])
+        .refuses("if-* EventHold EventHoldDuration"),
+    document("PutObjectLegalHold", ("PUT", Object, "legal-hold"), versions::put_legal_hold)
+        .keeps(&["versionId", CHECKSUMS, ALGORITHM, "Status"]).refuses(CONDITIONS),
     row("GetObjectAttributes", ("GET", Object, "attributes"), objects::attributes)
         .keeps(&["versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker",
             CONDITIONS, CUSTOMER_KEY]),
@@ -132,10 +141,11 @@ pub(crate) const ROWS: &[OperationRow] = &[
         .refuses(NOT_ON_WRITES),
     PUT_OBJECT,
     row("DeleteObject", ("DELETE", Object, ""), objects::delete)
-        .keeps(&["versionId if-match x-amz-if-match-size x-amz-if-match-last-modified-time"])
+        .keeps(&["versionId if-match x-amz-if-match-size x-amz-if-match-last-modified-time", BYPASS_HEADER])
         .refuses("if-none-match if-modified-since if-unmodified-since"),
     document("DeleteObjects", ("POST", Bucket, "delete"), documents::delete_objects)
-        .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId ETag LastModifiedTime Size Quiet"]).refuses("if-*"),
+        .keeps(&[CHECKSUMS, ALGORITHM, "Object Key VersionId ETag LastModifiedTime Size Quiet", BYPASS_HEADER])
+        .refuses("if-*"),
     // The fields of a form are checked against the row of PutObject.
     row("PostObject", ("POST", Bucket, ""), objects::put).with_body(BodyKind::Form).refuses(CONDITIONS),
 
@@ -197,15 +207,21 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("GetBucketOwnershipControls", ("GET", Bucket, "ownershipControls"), acls::get_ownership),
     row("DeleteBucketOwnershipControls", ("DELETE", Bucket, "ownershipControls"), acls::delete_ownership),
 
-    get("GetBucketVersioning", "versioning", Empty("VersioningConfiguration", "")),
+    document("PutBucketVersioning", ("PUT", Bucket, "versioning"), versions::put_versioning)
+        .keeps(&[CHECKSUMS, ALGORITHM, "Status"]).ignores(&["MfaDelete=Disabled"]).refuses("MfaDelete"),
+    document("PutObjectLockConfiguration", ("PUT", Bucket, "object-lock"), versions::put_lock_configuration)
+        .keeps(&[CHECKSUMS, ALGORITHM, "ObjectLockEnabled Mode Days Years"]).refuses("DefaultEventHold"),
+    row("GetBucketVersioning", ("GET", Bucket, "versioning"),
+        |_| Ok(S3Operation::Versioning(VersioningOperation::GetVersioning))),
+    row("GetObjectLockConfiguration", ("GET", Bucket, "object-lock"),
+        |_| Ok(S3Operation::Versioning(VersioningOperation::GetLockConfiguration))),
+
     get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
     get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
     get("GetBucketRequestPayment", "requestPayment",
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
     get("GetBucketReplication", "replication",
         Missing(ErrorCode::ReplicationConfigurationNotFoundError, "replication configuration")),
-    get("GetObjectLockConfiguration", "object-lock",
-        Missing(ErrorCode::ObjectLockConfigurationNotFoundError, "Object Lock configuration")),
     delete("DeleteBucketReplication", "replication"),
     get("GetBucketAnalyticsConfiguration", "analytics id", NO_CONFIGURATION),
     get("GetBucketIntelligentTieringConfiguration", "intelligent-tiering id", NO_CONFIGURATION),
@@ -219,14 +235,15 @@ pub(crate) const ROWS: &[OperationRow] = &[
 
     row("GetBucketLocation", ("GET", Bucket, "location"), |_| Ok(S3Operation::GetBucketLocation)),
     row("ListObjectVersions", ("GET", Bucket, "versions"), listings::versions)
-        .keeps(&[PAGE, "max-keys key-marker"]).ignores(&["version-id-marker", RESTORE_STATUS]),
+        .keeps(&[PAGE, "max-keys key-marker version-id-marker"]).ignores(&[RESTORE_STATUS]),
     row("ListObjectsV2", ("GET", Bucket, "list-type=2"), listings::objects_v2)
         .keeps(&[PAGE, "max-keys continuation-token start-after fetch-owner"]).ignores(&[RESTORE_STATUS]),
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
         .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
-        .keeps(&["LocationConstraint Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM])
-        .ignores(&["x-amz-bucket-object-lock-enabled=false x-amz-bucket-namespace=global"])
+        .keeps(&["LocationConstraint Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM,
+            "x-amz-bucket-object-lock-enabled"])
+        .ignores(&["x-amz-bucket-namespace=global"])
         .refuses("Location Bucket x-amz-expected-bucket-owner"),
     row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
     row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),
@@ -274,10 +291,6 @@ const fn delete(name: &'static str, selector: &'static str) -> OperationRow {
 
 const fn list(name: &'static str, selector: &'static str, root: &'static str) -> OperationRow {
     get(name, selector, Empty(root, NO_ENTRIES)).ignores(&["continuation-token"])
-}
-
-const fn of_object(name: &'static str, method: &'static str, selector: &'static str, answer: Unset) -> OperationRow {
-    new(name, (method, Object, selector), Parser::Unset(answer)).keeps(&["versionId"])
 }
 
 impl OperationRow {

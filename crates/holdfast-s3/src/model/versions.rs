@@ -1,0 +1,105 @@
+//! The id of an object's version as requests and answers spell it, and the errors about versions.
+
+use std::fmt;
+
+use http::HeaderMap;
+
+use crate::encoding::{headers, time};
+use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion};
+use crate::error::{S3Error, S3Result};
+
+pub const VERSION_HEADER: &str = "x-amz-version-id";
+pub const DELETE_MARKER_HEADER: &str = "x-amz-delete-marker";
+pub const SOURCE_VERSION_HEADER: &str = "x-amz-copy-source-version-id";
+
+/// A version id: `null`, or 32 hex digits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct VersionName(pub u128);
+
+impl VersionName {
+    /// The version that a bucket writes while its versioning is off or suspended.
+    pub const NULL: Self = Self(0);
+
+    /// Each id has one spelling, so that no other one evades a policy's condition on `s3:VersionId`.
+    pub fn parse(text: &str) -> S3Result<Self> {
+        if text == "null" {
+            return Ok(Self::NULL);
+        }
+        let is_hex = text.len() == 32 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        let number = u128::from_str_radix(text, 16).ok().filter(|id| is_hex && *id != 0);
+        number.map(Self).ok_or_else(|| S3Error::invalid_version(text))
+    }
+
+    /// Names this version in the header of an answer.
+    pub fn write_response(self, response: &mut HeaderMap) {
+        headers::set(response, VERSION_HEADER, self.to_string());
+    }
+}
+
+impl fmt::Display for VersionName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            0 => out.write_str("null"),
+            id => write!(out, "{id:032x}"),
+        }
+    }
+}
+
+impl S3Error {
+    /// No version of this bucket can have the id.
+    #[must_use]
+    pub fn invalid_version(version: impl fmt::Display) -> Self {
+        let error = InvalidArgument.because("Invalid version id specified");
+        error.with("ArgumentName", "versionId").with("ArgumentValue", version)
+    }
+
+    #[must_use]
+    pub fn no_such_version(key: &str, version: impl fmt::Display) -> Self {
+        let error = NoSuchVersion.because("The specified version does not exist.");
+        error.with("Key", key).with("VersionId", version)
+    }
+
+    /// The current version of the key is a delete marker.
+    #[must_use]
+    pub fn hidden_by_marker(key: &str, marker: impl fmt::Display) -> Self {
+        let error = NoSuchKey.because("The specified key does not exist.").with("Key", key);
+        error.with(DELETE_MARKER_HEADER, true).with(VERSION_HEADER, marker)
+    }
+
+    /// The request names a delete marker by its id, and a marker can only be deleted.
+    #[must_use]
+    pub fn is_marker(marker: impl fmt::Display, modified_ms: u64) -> Self {
+        Self::not_on_marker(marker).with("last-modified", time::http_date(modified_ms))
+    }
+
+    /// The answer to a request that would read or change an attribute of a delete marker.
+    #[must_use]
+    pub fn not_on_marker(marker: impl fmt::Display) -> Self {
+        let error = MethodNotAllowed.because("The specified method is not allowed against this resource.");
+        let error = error.with("ResourceType", "DeleteMarker").with("allow", "DELETE");
+        error.with(DELETE_MARKER_HEADER, true).with(VERSION_HEADER, marker)
+    }
+
+    /// The id of the delete marker that has caused this error.
+    #[must_use]
+    pub fn marker(&self) -> Option<&str> {
+        let found = self.details.iter().find(|(name, _)| *name == VERSION_HEADER);
+        found.map(|(_, id)| id.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_has_one_spelling() {
+        for name in [VersionName::NULL, VersionName(0xab), VersionName(u128::MAX)] {
+            assert_eq!(VersionName::parse(&name.to_string()), Ok(name));
+        }
+        let signed = format!("+{}", "1".repeat(31));
+        for text in ["", "NULL", "ab", &"0".repeat(32), &"A".repeat(32), &signed] {
+            assert!(VersionName::parse(text).is_err(), "{text}");
+        }
+    }
+}
