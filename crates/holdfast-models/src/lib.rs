@@ -12,6 +12,7 @@
 //! | [`rounds`] | C1, C3, C5, C6, C8 | has a race one winner, and a request one answer? |
 //! | [`joint`] | L2 to L5, S2 | does a change of members keep every write? |
 //! | [`leases`] | B4, B7 | does a change of the registry hold everywhere once it is answered? |
+//! | [`locks`] | V2, V7, V8, V10 | does a lock hold, and is a removal forgotten safely? |
 //!
 //! The tests take half a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
@@ -28,4 +29,5 @@ pub mod gc_barrier;
 pub mod joint;
 pub mod leases;
 pub mod lives;
+pub mod locks;
 pub mod rounds;

@@ -12,6 +12,7 @@ use std::time::Instant;
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
 use holdfast_models::joint::{Joint, JointScope};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
+use holdfast_models::locks::{Ask, Locks, LocksScope, PutKind};
 use holdfast_models::rounds::Write::{CreateP, CreateQ, Delete};
 use holdfast_models::rounds::{Loss, RoundsModel, RoundsScope};
 use holdfast_models::search::{Model, search};
@@ -44,6 +45,9 @@ fn main() -> ExitCode {
     }
     for (name, scope) in joint_scopes() {
         kept &= !is_selected(name) || is_kept(name, &Joint { scope, planted: None });
+    }
+    for (name, scope) in locks_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &Locks { scope, planted: None });
     }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -160,6 +164,28 @@ fn lives_scopes() -> Vec<(&'static str, LivesScope)> {
         ("lives, two messages", two_messages),
         ("lives, two crashes", two_crashes),
         ("lives, three puts", three_puts),
+    ]
+}
+
+fn locks_scopes() -> Vec<(&'static str, LocksScope)> {
+    const EITHER: &[Ask] = &[Ask::Remove, Ask::Lock];
+    const ANY: &[Ask] = &[Ask::Remove, Ask::Lock, Ask::Other];
+    let slow_put = |put| LocksScope {
+        put,
+        rounds: &[EITHER, EITHER],
+        slow_put: true,
+        plain_delete: true,
+    };
+    let three_rounds = LocksScope {
+        put: PutKind::Locked,
+        rounds: &[ANY, ANY, ANY],
+        slow_put: false,
+        plain_delete: false,
+    };
+    vec![
+        ("locks, two rounds beside a locked put", slow_put(PutKind::Locked)),
+        ("locks, two rounds beside a plain put", slow_put(PutKind::Plain)),
+        ("locks, three rounds", three_rounds),
     ]
 }
 

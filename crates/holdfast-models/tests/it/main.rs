@@ -4,6 +4,7 @@ mod gc_barrier;
 mod joint;
 mod leases;
 mod lives;
+mod locks;
 mod rounds;
 mod search;
 
