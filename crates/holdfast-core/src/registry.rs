@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
-use crate::types::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState};
+use crate::types::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState, Versioning};
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
 use crate::types::shared_map::SharedMap;
 
@@ -61,6 +61,7 @@ impl RegistryEntry {
             Self::Bucket(bucket) => {
                 !bucket.settings.strict
                     && bucket.state != BucketState::Deleting
+                    && !bucket.needs_versions_level()
                     && bucket.access == BucketAccess::default()
             }
             Self::Key(key) => key.policy.is_none() && key.user.is_none(),
@@ -126,6 +127,7 @@ pub const fn system_settings(members: usize) -> BucketSettings {
         // Its changes have conditions instead, because a release without rounds must be able to
         // read these settings. Its reads are strict all the same.
         strict: false,
+        versioning: Versioning::Off,
     }
 }
 

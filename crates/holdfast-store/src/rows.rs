@@ -94,6 +94,8 @@ impl KeyspaceId {
             Self::Space(Space::Registers) => "registers",
             Self::Space(Space::Proposals) => "proposals",
             Self::Space(Space::Receipts) => "receipts",
+            Self::Space(Space::Versions) => "versions",
+            Self::Space(Space::HintVersions) => "hint-versions",
             Self::Chunks => "chunks",
             Self::Marks => "marks",
         }

@@ -358,6 +358,9 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
         match event {
             OperationEvent::Start => Load::key(&self.place, KeyRows::read(WantedBodies::All)),
+            OperationEvent::Reply(..) if !self.place.version.is_null() => {
+                Load::row(Space::Hints, &self.place.row_key()).and(Load::index(&self.place))
+            }
             OperationEvent::Reply(..) | OperationEvent::Timer => Load::row(Space::Hints, &self.place.row_key()),
             _ => Load::NONE,
         }

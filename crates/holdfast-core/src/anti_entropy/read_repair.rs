@@ -275,6 +275,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                     known: None,
                     bodies: WantedBodies::All,
                     to_merge: true,
+                    versions: None,
                 };
                 step.send(home, message, About::default());
                 self.waiting.push(home);
@@ -304,7 +305,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                     Err(Refusal::Abstains) if step.is_planted(Planted::AbstentionIsAbsence) => self.answered += 1,
                     // That home repairs its own copy. It has nothing to give now.
                     Err(Refusal::Damaged) => self.damaged.push(from),
-                    Err(_) => self.is_partial = true,
+                    Ok(ReadResult::Versions(_)) | Err(_) => self.is_partial = true,
                 }
                 self.judge(step)
             }

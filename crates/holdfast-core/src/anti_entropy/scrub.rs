@@ -23,6 +23,7 @@ use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
 use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::load_for_closed_uploads;
+use crate::replica::rows::versions::rebuild::load_for_scrub;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition, Tick};
@@ -311,7 +312,9 @@ fn load_for_bodies(segment: &KeyRange) -> Load {
         rounds: false,
         ..KeyRows::ALL
     };
-    Load::keys_in(Space::Rows, &segment.from, end_of_scan(segment), usize::MAX, rows)
+    Load::keys_in(Space::Rows, &segment.from, end_of_scan(segment), usize::MAX, rows).and(load_for_scrub(
+        KeyRange::new(segment.from.clone(), end_of_scan(segment).to_vec()),
+    ))
 }
 
 /// Reads the bodies of all records in a segment. Begins to repair a key whose record or bodies are
@@ -331,6 +334,7 @@ pub(crate) fn check_bodies(step: &mut AntiEntropyStep<'_>, segment: &KeyRange) -
             let record = copy.map(|copy| copy.record).unwrap_or_default();
             step.garbage_mut().file_tombstones(&place, &record);
             step.rows_mut().recount_siblings(&place, &record);
+            step.rows_mut().scrub_index(&place, &record);
             step.rows().read_bodies(&place, &record, WantedBodies::All)
         });
         match read {

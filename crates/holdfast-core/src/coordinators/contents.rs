@@ -1,18 +1,34 @@
 //! Turns what a client puts into the content of a sibling and the row of its body (rule D9). A
-//! small body is in the row itself; of a chunked one, the row has the manifest.
+//! small body is in the row itself; of a chunked one, the row has the manifest. The id of a
+//! new version follows from the same.
 
+use alloc::string::ToString;
 use bytes::Bytes;
 
 use crate::replica::rows::copies::body_digest;
-use crate::types::content::{BodyForm, Content, SiblingKind, StoredBody};
+use crate::types::codec::Encoder;
+use crate::types::content::{BodyForm, Content, DATE_HEADER, Revision, SiblingKind, StoredBody};
+use crate::types::ids::{RequestId, UploadId, VersionId};
+use crate::types::lock::{LOCK_HEADER, Lock};
 use crate::types::sealed::{SEALED_HEADER, plain_size};
+use crate::wire::format::field::Field;
 use crate::wire::format::rows::encode_manifest;
-use crate::wire::request::PutValue;
+use crate::wire::request::{Put, PutValue};
 
 /// The content and the body row of a put.
-pub(crate) fn content_of(value: &PutValue) -> (Content, Bytes) {
-    match value {
-        PutValue::Deletion | PutValue::Expiry => (Content::deletion(), Bytes::new()),
+pub(crate) fn content_of(put: &Put) -> (Content, Bytes) {
+    match &put.value {
+        PutValue::Deletion if put.settings.versioning.has_versions() => (Content::marker(), Bytes::new()),
+        PutValue::ExpiryMarker { date_ms, .. } => {
+            let marker = Content {
+                headers: alloc::vec![(DATE_HEADER.into(), date_ms.to_string())],
+                ..Content::marker()
+            };
+            (marker, Bytes::new())
+        }
+        PutValue::Deletion | PutValue::Expiry | PutValue::Removal { .. } | PutValue::Amendment(_) => {
+            (Content::deletion(), Bytes::new())
+        }
         PutValue::Object { etag, headers, body } => {
             let (form, row) = match body {
                 StoredBody::Inline(bytes) if bytes.is_empty() => (BodyForm::Empty, Bytes::new()),
@@ -46,9 +62,43 @@ pub(crate) fn content_of(value: &PutValue) -> (Content, Bytes) {
                     etag,
                     headers,
                     body: form,
+                    revision: Revision::default(),
                 },
                 row,
             )
         }
     }
+}
+
+/// The version whose record a write changes. The attempts at one put get one id, and nothing else does (rule V1).
+/// The request id of a completion is that of its upload.
+pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> VersionId {
+    let mut bytes = Encoder::default();
+    match &put.value {
+        PutValue::Removal { version, .. } => return *version,
+        PutValue::Amendment(amendment) => return amendment.version,
+        // Jobs on several nodes may expire the same version, and then write the same marker.
+        PutValue::ExpiryMarker { above, .. } => above.write(&mut bytes),
+        PutValue::Expiry => return VersionId::NULL,
+        _ if !put.settings.versioning.is_enabled() => return VersionId::NULL,
+        PutValue::Deletion => request.write(&mut bytes),
+        PutValue::Object { etag, .. } if is_completion => return VersionId::of_upload(UploadId(request.0), etag),
+        PutValue::Object { etag, headers, .. } => {
+            bytes = Encoder::with_capacity(256);
+            request.write(&mut bytes);
+            bytes.str(etag);
+            // Each attempt seals its body under a key of its own, which also masks the checksum.
+            let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
+            let differs = |name: &str| is_sealed && (name == SEALED_HEADER || name.starts_with("x-amz-checksum-"));
+            for (name, value) in headers.iter().filter(|(name, _)| !differs(name)) {
+                bytes.str(name);
+                if name == LOCK_HEADER {
+                    bytes.str(&Lock::decode(Some(value)).without_computed_date().encode());
+                } else {
+                    bytes.str(value);
+                }
+            }
+        }
+    }
+    VersionId::of_bytes(bytes.as_slice())
 }

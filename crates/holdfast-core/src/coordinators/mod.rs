@@ -8,6 +8,7 @@
 
 pub(crate) mod contents;
 pub(crate) mod count;
+mod current;
 pub(crate) mod forward;
 pub(crate) mod get;
 pub(crate) mod hint_holders;

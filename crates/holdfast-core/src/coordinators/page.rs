@@ -11,9 +11,12 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
-use crate::replica::rows::shard_walk::{after_text, group_of};
+use crate::replica::rows::shard_range::{after_text, group_of};
+use crate::types::ids::VersionId;
 use crate::types::record::Record;
+use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::message::WalkEnd;
 use crate::wire::request::{ListOutcome, PageEntry};
@@ -38,8 +41,8 @@ pub(crate) struct MergedWalk {
     pub(crate) live: Rows,
     /// How far these rows are known.
     pub(crate) end: WalkEnd,
-    /// Keys whose records differ between homes.
-    pub(crate) differing: Vec<String>,
+    /// Records that differ between homes.
+    pub(crate) differing: Vec<(String, VersionId)>,
 }
 
 /// Merges the walks of one shard by several copies.
@@ -65,7 +68,7 @@ pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &st
     let homes = walks.iter().filter(|walk| walk.by_home).count();
     let mut by_key: BTreeMap<&str, KeyCopies<'_>> = BTreeMap::new();
     for walk in &walks {
-        for (key, record) in walk.rows.iter().filter(|(key, _)| is_within(key, &end)) {
+        for (key, record) in walk.rows.iter().filter(|(key, _)| end.includes((key, Reverse(None)))) {
             let held = by_key.entry(key).or_default();
             if walk.by_home {
                 &mut held.by_homes
@@ -84,7 +87,7 @@ pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &st
         }
         let some_lack_it = !held.by_homes.is_empty() && held.by_homes.len() < homes;
         if some_lack_it || held.by_homes.windows(2).any(|pair| pair[0] != pair[1]) {
-            differing.push(key.to_string());
+            differing.push((key.to_string(), VersionId::NULL));
         }
         let copies = [held.by_homes, held.by_others].concat();
         let merged = merge(&copies);
@@ -122,18 +125,13 @@ fn merge(copies: &[&EncodedRecord]) -> EncodedRecord {
     EncodedRecord::of(&merged)
 }
 
-fn is_within(key: &str, end: &WalkEnd) -> bool {
-    match end {
-        WalkEnd::Cut(last) => key <= last.as_str(),
-        WalkEnd::Exhausted => true,
-    }
-}
-
 /// The rows of one shard that are not on the page yet.
 #[derive(Debug, Default)]
 pub(crate) struct ShardFeed {
     /// The first key that is not known yet.
     pub(crate) from: String,
+    /// The versions of that key are known down to this rank.
+    pub(crate) below: Option<VersionRank>,
     /// Nothing follows the rows in `ready`.
     pub(crate) exhausted: bool,
     ready: VecDeque<(String, EncodedRecord)>,
@@ -143,6 +141,7 @@ impl ShardFeed {
     pub(crate) fn new(from: String) -> Self {
         Self {
             from,
+            below: None,
             exhausted: false,
             ready: VecDeque::new(),
         }
@@ -158,7 +157,8 @@ impl ShardFeed {
         self.ready.extend(walk.live);
         match walk.end {
             WalkEnd::Exhausted => self.exhausted = true,
-            WalkEnd::Cut(last) => self.from = key_after(&last),
+            WalkEnd::Cut(last) => (self.from, self.below) = (key_after(&last), None),
+            WalkEnd::Within(key, rank) => (self.from, self.below) = (key, Some(rank)),
         }
     }
 
@@ -168,7 +168,7 @@ impl ShardFeed {
             self.ready.pop_front();
         }
         match after_text(group) {
-            Some(beyond) if beyond > self.from => self.from = beyond,
+            Some(beyond) if beyond > self.from => (self.from, self.below) = (beyond, None),
             Some(_) => {}
             None => self.exhausted = true,
         }

@@ -262,10 +262,14 @@ impl CoordinatorStep<'_> {
     }
 
     fn begin_loaded_put(&mut self, incoming: IncomingPut) {
-        let Put { settings, value, .. } = &incoming.put;
-        if matches!(value, PutValue::Object { .. })
-            && let Err(refusal) = self.buckets().refuse_if_bucket_closed(settings.id, settings.version)
-        {
+        let (buckets, settings) = (self.buckets(), &incoming.put.settings);
+        let mut allowed = buckets.refuse_if_versioning_changed(settings.id, settings.version);
+        if incoming.put.is_shown() {
+            allowed = buckets
+                .refuse_if_bucket_closed(settings.id, settings.version)
+                .and(allowed);
+        }
+        if let Err(refusal) = allowed {
             let answer = if incoming.may_have_begun { unknown } else { unchanged };
             return incoming.origin.answer(self, answer(write_fault(refusal)));
         }
@@ -299,6 +303,7 @@ impl CoordinatorStep<'_> {
     /// Forwards a write because this node's copy of its key is damaged, and repairs the copy. A
     /// damaged copy counts neither as replica nor as coordinator (rule D2).
     fn forward_damaged(&mut self, incoming: IncomingPut) {
+        let version = incoming.version(self);
         let IncomingPut {
             origin,
             request,
@@ -309,7 +314,7 @@ impl CoordinatorStep<'_> {
             granted_up_to,
             ..
         } = incoming;
-        let place = self.buckets().place(&put.settings, &put.key);
+        let place = self.buckets().place(&put.settings, &put.key).of_version(version);
         ReadRepairOp::spawn(self.anti_entropy_mut(), &place, put.settings.n);
         if matches!(origin, Origin::Forwarded { .. }) || !incoming.multipart.is_empty() {
             let answer = if may_have_begun { unknown } else { unchanged };

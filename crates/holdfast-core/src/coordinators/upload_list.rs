@@ -16,7 +16,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::merge_values;
 use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
-use crate::types::ids::{NodeId, UploadId};
+use crate::types::ids::{NodeId, UploadId, VersionId};
 use crate::types::place::{Place, after_prefix, partition_of, seek_key, shard_position};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::Space;
@@ -204,6 +204,7 @@ fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
             bucket: settings.id,
             shard,
             key: key.clone(),
+            version: VersionId::NULL,
         };
         let first = match (key.is_empty(), id) {
             (true, _) => prefix.clone(),

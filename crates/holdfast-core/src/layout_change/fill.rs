@@ -5,11 +5,13 @@
 //! only rows that differ are fetched, so each row travels once.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::parts::Parts;
+use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::replica::serve::layout::{ask_about_layout, is_filled_by};
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
@@ -34,8 +36,9 @@ enum FillStage {
     /// The rows of a page that differ.
     Rows(usize, RangeRows),
     AcceptorStates(AcceptorCursor),
-    /// Acceptor states that tell of commits which came after their rows were copied.
-    Commits(Box<AcceptorPage>),
+    /// Acceptor states that tell of commits which came after their rows were copied, and the keys of the
+    /// versions that their receipts name. No context shows whether those are behind, so all are fetched.
+    Commits(Box<AcceptorPage>, Vec<Vec<u8>>),
     Done,
 }
 
@@ -120,11 +123,19 @@ impl FillOp {
                     moved.bytes(),
                 ))
             }
-            (FillStage::Commits(page), LayoutReply::Rows(moved)) => {
+            (FillStage::Commits(page, versions), LayoutReply::Rows(moved)) if !versions.is_empty() => {
+                step.rows_mut().merge_moved(&moved).ok()?;
+                let left = versions.get(moved.key_count as usize..).unwrap_or_default();
+                Some((
+                    stage_for_commits(step, AcceptorPage::clone(page), left.to_vec()),
+                    moved.bytes(),
+                ))
+            }
+            (FillStage::Commits(page, _), LayoutReply::Rows(moved)) => {
                 let missed = missed_commits(step, page).rows.len();
                 step.rows_mut().merge_moved(&moved).ok()?;
                 let stage = match missed_commits(step, page).rows.len() {
-                    left if left > 0 && left < missed => FillStage::Commits(page.clone()),
+                    left if left > 0 && left < missed => FillStage::Commits(page.clone(), Vec::new()),
                     left if left > 0 && !step.layout().gives_up() => return None,
                     _ => merge_acceptor_page(step, AcceptorPage::clone(page)),
                 };
@@ -149,11 +160,16 @@ impl FillOp {
         if page.states.iter().any(|(_, copy)| copy.is_none()) && !step.layout().gives_up() {
             return None;
         }
-        Some(if missed_commits(step, &page).rows.is_empty() {
-            merge_acceptor_page(step, page)
-        } else {
-            FillStage::Commits(Box::new(page))
-        })
+        let states = page
+            .states
+            .iter()
+            .filter_map(|(place, copy)| Some((place, copy.as_ref()?)));
+        let versions = states.flat_map(|(place, copy)| {
+            let named = copy.state.receipts.iter().filter_map(|receipt| receipt.version);
+            named.map(|version| place.of_version(version).row_key())
+        });
+        let versions = BTreeSet::from_iter(versions).into_iter().collect();
+        Some(stage_for_commits(step, page, versions))
     }
 
     fn finish(&self, step: &mut LayoutStep<'_>, is_copied: bool) -> Progress {
@@ -175,6 +191,14 @@ fn missed_commits(step: &LayoutStep<'_>, page: &AcceptorPage) -> RangeRows {
     RangeRows {
         rows: missed.map(|(place, _)| (place.row_key(), Digest::default())).collect(),
         to: Vec::new(),
+    }
+}
+
+fn stage_for_commits(step: &mut LayoutStep<'_>, page: AcceptorPage, versions: Vec<Vec<u8>>) -> FillStage {
+    if versions.is_empty() && missed_commits(step, &page).rows.is_empty() {
+        merge_acceptor_page(step, page)
+    } else {
+        FillStage::Commits(Box::new(page), versions)
     }
 }
 
@@ -208,7 +232,7 @@ impl Operation<LayoutLayer> for FillOp {
 
     fn load(&self, _: &LayoutStep<'_>, event: &OperationEvent) -> Load {
         let of_stage = match &self.stage {
-            FillStage::Commits(page) => page.load(),
+            FillStage::Commits(page, _) => page.load(),
             _ => Load::NONE,
         };
         let OperationEvent::Reply(_, message) = event else {
@@ -263,7 +287,15 @@ impl Operation<LayoutLayer> for FillOp {
                 },
             ),
             FillStage::Rows(at, page) => LayoutRequest::Fetch(COMPARED_SPACES[*at], page.clone()),
-            FillStage::Commits(page) => LayoutRequest::Fetch(Space::Rows, missed_commits(step, page)),
+            FillStage::Commits(_, versions) if !versions.is_empty() => {
+                let rows = versions
+                    .iter()
+                    .take(PAGE_ROWS_MAX)
+                    .map(|key| (key.clone(), Digest::default()));
+                let (rows, to) = (rows.collect(), Vec::new());
+                LayoutRequest::Fetch(Space::Rows, RangeRows { rows, to })
+            }
+            FillStage::Commits(page, _) => LayoutRequest::Fetch(Space::Rows, missed_commits(step, page)),
             FillStage::AcceptorStates(cursor) => {
                 step.acceptor_mut().ask_home(
                     self.source,

@@ -46,6 +46,7 @@ pub use crate::layout_change::{AutopilotObstacle, MoveStats};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::rows::counts::count_orphans;
+pub use crate::replica::rows::versions::rebuild::check_version_index;
 pub use load::NodeLoad;
 pub use status::EndCause;
 

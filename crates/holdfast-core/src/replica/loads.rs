@@ -14,6 +14,7 @@ use crate::replica::garbage::{LEFT_BY_UPLOAD, dropped_sibling_key, garbage_key};
 use crate::replica::rows::copies::wanted_siblings;
 use crate::replica::rows::counts::count_key;
 use crate::replica::rows::multipart::{closes_upload, upload_key_of};
+use crate::replica::rows::versions::load_index;
 use crate::types::content::BodyForm;
 use crate::types::ids::SYSTEM_BUCKET;
 use crate::types::place::{Place, after_prefix};
@@ -124,8 +125,12 @@ fn load_key(loader: &mut dyn RowLoader, place: &Place, rows: KeyRows) {
     let row = loader.row(Space::Rows, key.clone());
     let hint = loader.row(Space::Hints, key.clone());
     if rows.rounds {
+        let key = place.of_key().row_key();
         loader.row(Space::Registers, key.clone());
-        loader.row(Space::Proposals, key.clone());
+        loader.row(Space::Proposals, key);
+    }
+    if rows.change != KeyChange::None && !place.version.is_null() {
+        load_index(loader, place);
     }
     if rows.change == KeyChange::Drop {
         load_range(

@@ -78,6 +78,11 @@ impl Io<'_> {
         }
     }
 
+    /// The disk, for reading.
+    pub(crate) fn storage(&self) -> &dyn Storage {
+        self.storage
+    }
+
     pub(super) fn post(&mut self, to: NodeId, envelope: Envelope) {
         if to == self.config.node {
             self.own_messages.push_back(envelope);

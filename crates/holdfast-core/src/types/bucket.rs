@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use crate::types::ids::BucketId;
+use crate::types::lock::DefaultRetention;
 
 /// What coordinators need to know of a bucket. Travels with every request (rule B4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +26,55 @@ pub struct BucketSettings {
     /// Every write is a round, and every read is linearizable (rule C5). Never changes, and excludes
     /// `sloppy`.
     pub strict: bool,
+    pub versioning: Versioning,
+}
+
+/// Whether a bucket keeps versions. Its number is part of the format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Versioning {
+    /// It never has.
+    #[default]
+    Off = 0,
+    Enabled = 1,
+    /// It keeps those that it has, and writes replace the null version (rule V4).
+    Suspended = 2,
+    /// Enabled for ever, with object lock (rule V8).
+    Locked = 3,
+}
+
+impl Versioning {
+    /// Whether each write makes a version.
+    #[must_use]
+    pub const fn is_enabled(self) -> bool {
+        matches!(self, Self::Enabled | Self::Locked)
+    }
+
+    #[must_use]
+    pub const fn has_versions(self) -> bool {
+        !matches!(self, Self::Off)
+    }
+}
+
+/// What a bucket's row says of versions, in addition to [`Versioning`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BucketVersions {
+    /// The version of the settings in which versioning or the default retention last changed. Writes under
+    /// older settings are refused (rule V4).
+    pub changed_in: u64,
+    pub default_retention: Option<DefaultRetention>,
+    pub attributes: AttributeStore,
+}
+
+/// Where the changed tags and ACLs of a bucket's objects are. Times are Unix milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum AttributeStore {
+    /// In lines of a hidden bucket, where release 0.2.0 reads them.
+    #[default]
+    Beside,
+    /// Changes are amendments (rule V6), and a job turns the remaining lines into amendments.
+    Moving { since_ms: u64 },
+    /// In the siblings alone.
+    Moved { since_ms: u64 },
 }
 
 impl BucketSettings {
@@ -82,6 +132,15 @@ pub struct Bucket {
     pub state: BucketState,
     pub deletions: u32,
     pub access: BucketAccess,
+    pub versions: BucketVersions,
+}
+
+impl Bucket {
+    /// Whether the bucket uses something that programs below format level 5 would misread (rule V12).
+    #[must_use]
+    pub fn needs_versions_level(&self) -> bool {
+        self.settings.versioning.has_versions() || self.versions != BucketVersions::default()
+    }
 }
 
 /// Who may use a bucket, in addition to what the policies of keys allow. Only front ends understand it.

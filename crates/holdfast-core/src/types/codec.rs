@@ -159,6 +159,11 @@ impl<'a> Decoder<'a> {
         self.rest.len()
     }
 
+    /// Reads the next byte if it is this one, and returns whether it was.
+    pub fn takes(&mut self, byte: u8) -> bool {
+        self.rest.first() == Some(&byte) && self.u8().is_ok()
+    }
+
     /// Takes all that has not been read yet.
     pub fn take_rest(&mut self) -> &'a [u8] {
         core::mem::take(&mut self.rest)

@@ -37,6 +37,8 @@ pub enum Unmet {
     NoObject,
     /// There is an object, and the condition excludes it.
     OtherObject,
+    /// The version's lock forbids its removal, or this change of the lock (rule V8).
+    Locked,
 }
 
 impl Etags {

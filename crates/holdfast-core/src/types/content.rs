@@ -4,7 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::types::ids::PartId;
+use crate::types::ids::{Dot, PartId};
+use crate::types::lock::{LOCK_HEADER, Lock};
 
 /// Bodies up to this length lie in a row beside the record. Longer ones are cut into chunks (rule
 /// D9).
@@ -13,7 +14,8 @@ pub const INLINE_BYTES_MAX: usize = 32 * 1024;
 /// Length of every chunk of a part but the last.
 pub const CHUNK_BYTES: u32 = 4 * 1024 * 1024;
 
-/// The metadata of a sibling, and the form of its body. Never changes once written (rule D6).
+/// The metadata of a sibling, and the form of its body. Only a round changes it after the put (rules
+/// D6, V6).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Content {
     pub kind: SiblingKind,
@@ -27,6 +29,53 @@ pub struct Content {
     pub headers: Vec<(String, String)>,
     /// What the body row beside the record holds.
     pub body: BodyForm,
+    pub revision: Revision,
+}
+
+/// What rounds have done to a sibling since its put.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Revision {
+    /// How many amendments there were (rule V6).
+    pub number: u32,
+    /// A bit for each [`AmendedHeader`] that they have set.
+    pub headers: u8,
+    /// A condition has found this version to be the current one, so it keeps its dot for ever (rule V7).
+    pub is_found: bool,
+}
+
+/// A stored header that can change after the put. Its number is its bit in [`Revision::headers`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AmendedHeader {
+    Tags = 1,
+    Acl = 2,
+    Lock = 4,
+}
+
+impl AmendedHeader {
+    pub(crate) const ALL: [Self; 3] = [Self::Tags, Self::Acl, Self::Lock];
+
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Tags => "holdfast-tags",
+            Self::Acl => "holdfast-acl",
+            Self::Lock => LOCK_HEADER,
+        }
+    }
+}
+
+/// The date of a job's marker in Unix milliseconds, because its tick is that of the version below (rule V9).
+pub const DATE_HEADER: &str = "holdfast-date";
+
+/// When a sibling was written, in Unix milliseconds.
+pub(crate) fn modified_ms<'a>(
+    dot: Dot,
+    kind: SiblingKind,
+    mut headers: impl Iterator<Item = (&'a str, &'a str)>,
+) -> u64 {
+    let date = (kind == SiblingKind::Marker).then(|| headers.find(|(name, _)| *name == DATE_HEADER));
+    let date_ms = date.flatten().and_then(|(_, value)| value.parse().ok());
+    date_ms.unwrap_or(dot.tick.millis())
 }
 
 /// The metadata of one object, names and values together. S3 allows 2 KiB of user metadata beside
@@ -38,6 +87,8 @@ pub const HEADERS_BYTES_MAX: usize = 16 * 1024;
 pub enum SiblingKind {
     Value,
     Deleted,
+    /// A deletion that is a version: it hides older versions, and is never collected (rule V10).
+    Marker,
 }
 
 /// What the body row of a sibling holds.
@@ -115,12 +166,87 @@ impl Content {
             etag: String::new(),
             headers: Vec::new(),
             body: BodyForm::Empty,
+            revision: Revision {
+                number: 0,
+                headers: 0,
+                is_found: false,
+            },
         }
     }
 
     #[must_use]
+    pub fn marker() -> Self {
+        Self {
+            kind: SiblingKind::Marker,
+            ..Self::deletion()
+        }
+    }
+
+    #[must_use]
+    pub fn is_marker(&self) -> bool {
+        self.kind == SiblingKind::Marker
+    }
+
+    #[must_use]
+    pub fn lock(&self) -> Lock {
+        Lock::decode(self.header(LOCK_HEADER))
+    }
+
+    /// Whether the sibling has ever had a lock. Only a round may remove it then (rule V8).
+    pub(crate) fn has_had_lock(&self) -> bool {
+        self.is_amended(AmendedHeader::Lock) || self.header(LOCK_HEADER).is_some()
+    }
+
+    /// Whether a round has set this header, or removed it.
+    #[must_use]
+    pub const fn is_amended(&self, header: AmendedHeader) -> bool {
+        self.revision.headers & header as u8 != 0
+    }
+
+    /// Sets a header as the next revision. An empty value removes it.
+    pub(crate) fn amend(&mut self, header: AmendedHeader, value: &str) {
+        self.set_header(header.name(), value);
+        self.revision.number = self.revision.number.saturating_add(1);
+        self.revision.headers |= header as u8;
+    }
+
+    /// Takes the amendments of another copy of this sibling, if they are later. Returns whether they are.
+    pub(crate) fn merge_amendments(&mut self, other: &Self) -> bool {
+        if other.revision.number == 0 || other.amendments() <= self.amendments() {
+            return false;
+        }
+        for header in AmendedHeader::ALL
+            .into_iter()
+            .filter(|header| other.is_amended(*header))
+        {
+            self.set_header(header.name(), other.header(header.name()).unwrap_or_default());
+        }
+        (self.revision.number, self.revision.headers) = (other.revision.number, other.revision.headers);
+        true
+    }
+
+    /// Orders revisions. Two with one number differ only if an operator has given up on the votes of a key.
+    fn amendments(&self) -> (u32, u8, [Option<&str>; 3]) {
+        let value = |header: AmendedHeader| self.header(header.name()).filter(|_| self.is_amended(header));
+        (
+            self.revision.number,
+            self.revision.headers,
+            AmendedHeader::ALL.map(value),
+        )
+    }
+
+    fn set_header(&mut self, name: &str, value: &str) {
+        self.headers.retain(|(own, _)| own != name);
+        if !value.is_empty() {
+            let at = self.headers.partition_point(|(own, _)| own.as_str() < name);
+            self.headers.insert(at, (name.into(), value.into()));
+        }
+    }
+
+    /// Whether this is no object. A marker is a deletion, too.
+    #[must_use]
     pub fn is_deletion(&self) -> bool {
-        self.kind == SiblingKind::Deleted
+        self.kind != SiblingKind::Value
     }
 
     /// The value of a header, by its lower-case name.

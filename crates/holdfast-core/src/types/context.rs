@@ -85,6 +85,13 @@ impl Context {
         self.entries.iter().map(|(_, tick)| *tick).max().unwrap_or_default()
     }
 
+    /// The highest dot that a life has reached, or the default.
+    #[must_use]
+    pub fn highest_dot(&self) -> Dot {
+        let dots = self.lives().map(|(actor, life, tick)| Dot { actor, life, tick });
+        dots.max().unwrap_or_default()
+    }
+
     /// Covers a dot, and with it every earlier one of its life.
     pub fn add(&mut self, dot: Dot) {
         self.raise(dot.actor, dot.life, dot.tick);

@@ -75,6 +75,58 @@ id!(
     Tick(u64), "{:016x}"
 );
 
+/// One version of a key (rule V1).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
+pub struct VersionId(pub u128);
+
+impl VersionId {
+    /// The null version: the record that a key has in any bucket (rule V4).
+    pub const NULL: Self = Self(0);
+
+    #[must_use]
+    pub const fn is_null(self) -> bool {
+        self.0 == 0
+    }
+
+    /// The id of the version that a completion writes. Every repetition of it finds that version.
+    #[must_use]
+    pub fn of_upload(upload: UploadId, etag: &str) -> Self {
+        Self::of_bytes(&[&upload.0.to_be_bytes(), etag.as_bytes()].concat())
+    }
+
+    /// A hash of what identifies a write. It is never the null version.
+    pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
+        let hash = blake3::hash(bytes);
+        Self(
+            hash.as_bytes()
+                .first_chunk()
+                .map_or(1, |first| u128::from_be_bytes(*first).max(1)),
+        )
+    }
+
+    /// Reads `null` or 32 hex digits.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        if text == "null" {
+            return Some(Self::NULL);
+        }
+        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let id = u128::from_str_radix(text, 16).ok().filter(|_| is_hex)?;
+        // Zeros must not be a second name of the null version, which a policy could overlook.
+        Some(Self(id.max(1)))
+    }
+}
+
+impl fmt::Display for VersionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_null() {
+            f.write_str("null")
+        } else {
+            write!(f, "{:032x}", self.0)
+        }
+    }
+}
+
 /// The system bucket: the registry of buckets and access keys (rule B3). Known without asking anyone.
 pub const SYSTEM_BUCKET: BucketId = BucketId(0);
 
@@ -103,7 +155,7 @@ pub type Life = Tick;
 /// The name of one write of one key, for ever (rule D1).
 ///
 /// Ordered by (tick, actor, life): `newest` chooses between siblings in this order.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Dot {
     /// The disk that issued it.
     pub actor: ActorId,

@@ -2,11 +2,13 @@
 //!
 //! They are plain values with pure functions. Their bytes are defined in [`crate::wire::format`].
 //!
-//! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Replication:
+//! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
+//! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Members: `member`, `announcement`. Reports to operators:
 //! `event`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
+pub mod amendment;
 pub mod announcement;
 pub mod bucket;
 pub mod codec;
@@ -17,6 +19,7 @@ pub mod event;
 pub mod fingerprint;
 pub mod garbage;
 pub mod ids;
+pub mod lock;
 pub mod member;
 pub mod paxos;
 pub mod place;
@@ -31,3 +34,4 @@ pub mod sealed;
 pub(crate) mod shared_map;
 pub mod storage;
 pub mod time;
+pub mod version;

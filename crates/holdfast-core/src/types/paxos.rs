@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
-use crate::types::ids::{ActorId, Dot, RequestId, Tick};
+use crate::types::ids::{ActorId, Dot, RequestId, Tick, VersionId};
 
 /// The actor of every sibling that a round makes. With the actor of a home, that home's next plain
 /// put would cover a sibling that is chosen and not yet committed (rule C2).
@@ -70,4 +70,7 @@ pub struct Receipt {
     pub fingerprint: u64,
     /// The tick of the sibling that was written, or why none was.
     pub outcome: Result<Tick, Unmet>,
+    /// The version whose record the request has changed (rule V7). `None`: it has changed none, or has
+    /// written a sibling of the null version, which the context of that record shows.
+    pub version: Option<VersionId>,
 }

@@ -2,13 +2,13 @@
 //!
 //! The object row is also the index row. Rows are sorted by `[partition][bucket][shard][key]`, so a
 //! partition is one contiguous range of every keyspace, and a listing cannot miss a key that a get
-//! would find.
+//! would find. The records of versions lie behind all ordinary keys of their shard.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::types::bucket::{BucketSettings, Copies};
-use crate::types::ids::{BucketId, Dot, ObjectKey, Partition, Position, UploadId};
+use crate::types::ids::{BucketId, Dot, ObjectKey, Partition, Position, UploadId, VersionId};
 
 /// The highest number of bits of Q, the number of partitions (rule L1): at most 65,536.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -20,7 +20,12 @@ pub struct Place {
     pub bucket: BucketId,
     pub shard: u16,
     pub key: String,
+    /// Which of the key's records. Uploads and rounds belong to the null version's place.
+    pub version: VersionId,
 }
+
+/// Stands before the key in the rows of versions. No UTF-8 key begins with it.
+pub(crate) const VERSION_TAG: u8 = 0xfe;
 
 /// Length of `[partition][bucket][shard]` before the key, in bytes.
 pub(crate) const SHARD_PREFIX_BYTES: usize = BUCKET_PREFIX_BYTES + 2;
@@ -45,7 +50,33 @@ impl Place {
             bucket: settings.id,
             shard,
             key: key.to_string(),
+            version: VersionId::NULL,
         }
+    }
+
+    /// The place of another version of this key.
+    #[must_use]
+    pub fn of_version(&self, version: VersionId) -> Self {
+        Self {
+            version,
+            ..self.clone()
+        }
+    }
+
+    /// The place of the null version, which stands for the whole key.
+    #[must_use]
+    pub fn of_key(&self) -> Self {
+        self.of_version(VersionId::NULL)
+    }
+
+    /// `[partition][bucket][shard][tag][key]`, whatever the version.
+    pub(crate) fn tagged_key(&self, tag: u8) -> Vec<u8> {
+        let mut row = shard_prefix(self.partition, self.bucket, self.shard);
+        row.reserve(self.key.len() + 43);
+        row.push(tag);
+        push_escaped(&mut row, &self.key);
+        row.extend_from_slice(&[0, 0]);
+        row
     }
 
     #[must_use]
@@ -64,6 +95,11 @@ impl Place {
     /// Key of the row in `Rows`, and prefix of the key's rows in all other keyspaces.
     #[must_use]
     pub fn row_key(&self) -> Vec<u8> {
+        if !self.version.is_null() {
+            let mut row = self.tagged_key(VERSION_TAG);
+            row.extend_from_slice(&self.version.0.to_be_bytes());
+            return row;
+        }
         let mut row = shard_prefix(self.partition, self.bucket, self.shard);
         push_escaped(&mut row, &self.key);
         row.extend_from_slice(&[0, 0]);
@@ -97,16 +133,32 @@ impl Place {
     /// `Rows`).
     #[must_use]
     pub fn parse(row: &[u8]) -> Option<(Self, &[u8])> {
+        if row.get(SHARD_PREFIX_BYTES) != Some(&VERSION_TAG) {
+            return Self::parse_key_at(row, SHARD_PREFIX_BYTES);
+        }
+        let (place, rest) = Self::parse_tagged(row)?;
+        let (id, rest) = rest.split_first_chunk()?;
+        let version = VersionId(u128::from_be_bytes(*id));
+        (!version.is_null()).then_some((Self { version, ..place }, rest))
+    }
+
+    /// Reads what [`Self::tagged_key`] wrote, and returns what follows it.
+    pub(crate) fn parse_tagged(row: &[u8]) -> Option<(Self, &[u8])> {
+        Self::parse_key_at(row, SHARD_PREFIX_BYTES + 1)
+    }
+
+    fn parse_key_at(row: &[u8], at: usize) -> Option<(Self, &[u8])> {
         let partition = Partition(u16::from_be_bytes(row.get(..2)?.try_into().ok()?));
         let bucket = BucketId(u64::from_be_bytes(row.get(2..10)?.try_into().ok()?));
         let shard = u16::from_be_bytes(row.get(10..SHARD_PREFIX_BYTES)?.try_into().ok()?);
-        let (key, rest) = take_escaped(&row[SHARD_PREFIX_BYTES..])?;
+        let (key, rest) = take_escaped(row.get(at..)?)?;
         Some((
             Self {
                 partition,
                 bucket,
                 shard,
                 key,
+                version: VersionId::NULL,
             },
             rest,
         ))

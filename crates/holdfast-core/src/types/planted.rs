@@ -214,6 +214,40 @@ pub enum Planted {
     GateOfEarlierCollection,
     /// G1: after the gate, a collection takes whatever its notes stand for by then.
     UnconfirmedPassesGate,
+    /// V1: the id of a version depends on the request id alone.
+    VersionIdIgnoresContent,
+    /// V2: a home merges the records of a version by their contexts.
+    VersionsMergedByContext,
+    /// V3: a put is not written again above the versions that homes have seen.
+    VersionNotLifted,
+    /// V3: the ticks of removed versions do not count.
+    RemovedTicksForgotten,
+    /// V4: a write is accepted although versioning has changed since its settings were read.
+    StaleSettingsAccepted,
+    /// V5: only the null version names chunks.
+    VersionPartsUnnamed,
+    /// V6: a home that has a sibling does not take its amendments.
+    AmendmentLostInMerge,
+    /// V7: a round passes on the receipts of the last commit without its versions.
+    LastCommitNotPassedOn,
+    /// V7: a version that a condition has found can still rise.
+    FoundVersionRises,
+    /// V8: a round writes a removal for a version that no home has shown.
+    UnreadVersionRemoved,
+    /// V8: a round judges retention by its coordinator's clock.
+    LockJudgedByOwnClock,
+    /// V8: a plain removal replaces a locked version.
+    RemovalBeatsLock,
+    /// V9: a job's marker takes the tick after that of the version that it has read.
+    MarkerAtNextTick,
+    /// V10: markers are collected like removals.
+    MarkerCollected,
+    /// V10: a removal is collected although an unfinished proposal names its version.
+    RemovalCollectedBesideProposal,
+    /// V11: the deletion of a bucket looks only for current versions.
+    MarkersLookEmpty,
+    /// V3: a get believes the newest version that any node names.
+    NewestNameBelieved,
 }
 
 impl Planted {
@@ -271,6 +305,27 @@ impl Planted {
         Self::DroppedUnconfirmed,
         Self::HintsNotRedirected,
         Self::GoodbyeAfterFailure,
+    ];
+
+    /// The same for runs with versions.
+    pub const OF_VERSIONS: [Self; 17] = [
+        Self::VersionIdIgnoresContent,
+        Self::VersionsMergedByContext,
+        Self::VersionNotLifted,
+        Self::RemovedTicksForgotten,
+        Self::StaleSettingsAccepted,
+        Self::VersionPartsUnnamed,
+        Self::AmendmentLostInMerge,
+        Self::LastCommitNotPassedOn,
+        Self::FoundVersionRises,
+        Self::UnreadVersionRemoved,
+        Self::LockJudgedByOwnClock,
+        Self::RemovalBeatsLock,
+        Self::MarkerAtNextTick,
+        Self::MarkerCollected,
+        Self::RemovalCollectedBesideProposal,
+        Self::MarkersLookEmpty,
+        Self::NewestNameBelieved,
     ];
 
     #[must_use]

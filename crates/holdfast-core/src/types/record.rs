@@ -3,12 +3,16 @@
 //!
 //! The whole record travels, never a single sibling under a context that covers its siblings. Riak
 //! lost siblings that way. So `merge` may trust the context of the other copy.
+//!
+//! In a bucket with versions, that record is the key's *null version*. Every other version has a record
+//! of its own, with one sibling. No context decides there, only the sibling's class (rule V2).
 
 use alloc::vec::Vec;
 
-use crate::types::content::Content;
+use crate::types::content::{Content, SiblingKind, modified_ms};
 use crate::types::context::{Context, attempts_at};
-use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick};
+use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
+use crate::types::version::VersionRank;
 
 /// One value of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,11 +30,57 @@ impl Sibling {
     pub fn is_covered_by(&self, context: &Context) -> bool {
         context.covers(self.dot) || context.covers_attempt(self.request, self.dot.tick)
     }
+
+    /// Last-Modified, in Unix milliseconds.
+    #[must_use]
+    pub fn modified_ms(&self) -> u64 {
+        let headers = self.content.headers.iter();
+        modified_ms(
+            self.dot,
+            self.content.kind,
+            headers.map(|(name, value)| (&**name, &**value)),
+        )
+    }
+
+    /// Takes the amendments of another attempt at the same client write, which a later dot may replace (rules
+    /// D4, D7). Returns whether they were new.
+    fn merge_amendments(&mut self, other: &Self) -> bool {
+        let is_same = self.request == other.request && self.content.etag == other.content.etag;
+        is_same && self.content.merge_amendments(&other.content)
+    }
+
+    /// The removal of a version. A plain one has the default dot, so that any two are equal.
+    pub(crate) const fn removal(dot: Dot) -> Self {
+        Self {
+            dot,
+            request: RequestId(0),
+            content: Content::deletion(),
+        }
+    }
+
+    fn class(&self) -> VersionClass {
+        match self.content.kind {
+            SiblingKind::Deleted if self.dot == Dot::default() => VersionClass::Removed,
+            SiblingKind::Deleted => VersionClass::RemovedByRound,
+            _ if self.content.has_had_lock() => VersionClass::Locked,
+            _ => VersionClass::Stored,
+        }
+    }
+}
+
+/// What the record of a version holds. Each class beats those before it (rule V2).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum VersionClass {
+    Stored,
+    Removed,
+    Locked,
+    RemovedByRound,
 }
 
 /// The context and the live siblings of one key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
+    version: VersionId,
     context: Context,
     /// Sorted by dot, newest last. The dot of one sibling covers another only if both are
     /// concurrent siblings.
@@ -41,10 +91,15 @@ impl Record {
     /// The record of a key that was never written.
     #[must_use]
     pub const fn new() -> Self {
-        Self {
-            context: Context::new(),
-            siblings: Vec::new(),
-        }
+        Self::from_sorted(VersionId::NULL, Context::new(), Vec::new())
+    }
+
+    /// The record of a version that consists of this sibling.
+    #[must_use]
+    pub fn of_version(version: VersionId, sibling: Sibling) -> Self {
+        let mut context = Context::new();
+        context.add(sibling.dot);
+        Self::from_sorted(version, context, alloc::vec![sibling])
     }
 
     /// Builds a record from its parts, as read from disk or wire. Siblings are sorted. If the
@@ -57,12 +112,21 @@ impl Record {
         for sibling in &siblings {
             context.add(sibling.dot);
         }
-        Self { context, siblings }
+        Self::from_sorted(VersionId::NULL, context, siblings)
     }
 
     /// Builds a record from parts that are sorted and covered already.
-    pub(crate) const fn from_sorted(context: Context, siblings: Vec<Sibling>) -> Self {
-        Self { context, siblings }
+    pub(crate) const fn from_sorted(version: VersionId, context: Context, siblings: Vec<Sibling>) -> Self {
+        Self {
+            version,
+            context,
+            siblings,
+        }
+    }
+
+    #[must_use]
+    pub const fn version(&self) -> VersionId {
+        self.version
     }
 
     #[must_use]
@@ -89,10 +153,45 @@ impl Record {
         self.newest().filter(|sibling| !sibling.content.is_deletion())
     }
 
-    /// Whether only deletions are left (rule D3). A key that was never written has no tombstone.
+    /// The newest sibling if it is a value or a marker: what a listing of versions shows.
+    #[must_use]
+    pub fn shown(&self) -> Option<&Sibling> {
+        self.newest()
+            .filter(|sibling| sibling.content.kind != SiblingKind::Deleted)
+    }
+
+    /// Where [`Self::shown`] stands among the versions of the key.
+    #[must_use]
+    pub fn rank(&self) -> Option<VersionRank> {
+        let (dot, version) = (self.shown()?.dot, self.version);
+        Some(VersionRank { dot, version })
+    }
+
+    /// Whether only a round may remove this version (rule V8).
+    pub(crate) fn is_locked_version(&self) -> bool {
+        !self.version.is_null() && self.newest().is_some_and(|own| own.class() == VersionClass::Locked)
+    }
+
+    /// Whether no later attempt at this version's put can change its rank (rules V2, V7).
+    pub(crate) fn has_final_rank(&self) -> bool {
+        !self.version.is_null() && self.shown().is_none_or(|own| own.content.revision.is_found)
+    }
+
+    /// The content of a client's write, for a round that amends it.
+    pub(crate) fn content_mut(&mut self, request: RequestId) -> Option<&mut Content> {
+        let sibling = self.siblings.iter_mut().rev().find(|own| own.request == request)?;
+        Some(&mut sibling.content)
+    }
+
+    /// Whether only deletions are left, and no marker (rule D3). A key that was never written has no
+    /// tombstone.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
-        !self.siblings.is_empty() && self.siblings.iter().all(|sibling| sibling.content.is_deletion())
+        !self.siblings.is_empty()
+            && self
+                .siblings
+                .iter()
+                .all(|sibling| sibling.content.kind == SiblingKind::Deleted)
     }
 
     /// The highest tick of the key, in siblings or context.
@@ -149,7 +248,10 @@ impl Record {
 
     /// Writes a sibling: drops the siblings that `context` covers, adds the new one, and extends
     /// the context (rule D3).
-    pub fn put(&mut self, context: &Context, sibling: Sibling) {
+    pub fn put(&mut self, context: &Context, mut sibling: Sibling) {
+        for old in &self.siblings {
+            sibling.merge_amendments(old);
+        }
         self.siblings
             .retain(|old| !old.is_covered_by(context) && old.dot != sibling.dot);
         self.context.merge(context);
@@ -162,6 +264,17 @@ impl Record {
     /// does not cover it. Commutative, associative and idempotent (rule D3). Returns whether this
     /// copy has changed.
     pub fn merge(&mut self, other: &Self) -> bool {
+        if !other.version.is_null() {
+            return self.merge_version(other);
+        }
+        let is_amended = |sibling: &&Sibling| sibling.content.revision.number > 0;
+        let amended: Vec<Sibling> = self
+            .siblings
+            .iter()
+            .chain(&other.siblings)
+            .filter(is_amended)
+            .cloned()
+            .collect();
         let siblings_before = self.siblings.len();
         self.siblings
             .retain(|own| other.find(own.dot).is_some() || !own.is_covered_by(&other.context));
@@ -173,9 +286,48 @@ impl Record {
                 changed = true;
             }
         }
-        if !self.context.includes(&other.context) {
+        for own in &mut self.siblings {
+            amended
+                .iter()
+                .for_each(|amended| changed |= own.merge_amendments(amended));
+        }
+        self.merge_context(other) || changed
+    }
+
+    /// Keeps the sibling of the higher class. Within a class it keeps the one that a condition has found,
+    /// or else the later attempt, with the later amendments of both (rule V2). The context only remembers the
+    /// highest tick, also for a removal.
+    fn merge_version(&mut self, other: &Self) -> bool {
+        let Some(theirs) = other.newest() else { return false };
+        let precedence = |one: &Sibling| {
+            (
+                one.class(),
+                one.content.revision.is_found,
+                one.dot,
+                one.request,
+                one.modified_ms(),
+            )
+        };
+        let changed = match self.siblings.last_mut() {
+            Some(own) if precedence(own) >= precedence(theirs) => {
+                own.class() == theirs.class() && own.content.merge_amendments(&theirs.content)
+            }
+            own => {
+                let mut kept = theirs.clone();
+                if let Some(own) = own.filter(|own| own.class() == theirs.class()) {
+                    kept.content.merge_amendments(&own.content);
+                }
+                (self.version, self.siblings) = (other.version, alloc::vec![kept]);
+                true
+            }
+        };
+        self.merge_context(other) || changed
+    }
+
+    fn merge_context(&mut self, other: &Self) -> bool {
+        let changed = !self.context.includes(&other.context);
+        if changed {
             self.context.merge(&other.context);
-            changed = true;
         }
         changed
     }

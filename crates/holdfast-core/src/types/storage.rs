@@ -47,10 +47,14 @@ pub enum Space {
     Proposals = 11,
     /// A row per request that a round has decided lately, beside its key (rule C8).
     Receipts = 12,
+    /// The index of versions, which each node derives from its [`Space::Rows`] (rule V3).
+    Versions = 13,
+    /// The same of its [`Space::Hints`].
+    HintVersions = 14,
 }
 
 impl Space {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Meta,
         Self::Rows,
         Self::Bodies,
@@ -64,6 +68,8 @@ impl Space {
         Self::Registers,
         Self::Proposals,
         Self::Receipts,
+        Self::Versions,
+        Self::HintVersions,
     ];
 }
 

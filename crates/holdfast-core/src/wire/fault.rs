@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use crate::types::condition::Unmet;
 use crate::types::ids::NodeId;
 use crate::types::quorum::{Tally, Vote};
 use crate::types::storage::{ChunkWriteError, ReadError};
@@ -55,6 +56,8 @@ pub(crate) const fn write_fault(refusal: Refusal) -> WriteFault {
         Refusal::Overloaded => WriteFault::Overloaded,
         Refusal::BucketDeleting => WriteFault::BucketDeleting,
         Refusal::BucketDeleted => WriteFault::BucketDeleted,
+        Refusal::SettingsChanged => WriteFault::SettingsChanged,
+        Refusal::Locked => WriteFault::Unmet(Unmet::Locked),
         Refusal::Damaged
         | Refusal::Absent
         | Refusal::Io

@@ -7,15 +7,17 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::cmp::{Ordering, Reverse};
 
 use crate::types::announcement::{Announcement, PriorKnowledge};
 use crate::types::context::Context;
 use crate::types::fingerprint::{Digest, Fingerprint};
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::{BucketId, ChunkId, ClusterId, Dot, NodeId, Partition, Position, RequestId, Tick};
+use crate::types::ids::{BucketId, ChunkId, ClusterId, Dot, NodeId, Partition, Position, RequestId, Tick, VersionId};
 use crate::types::place::Place;
 use crate::types::record::Record;
 use crate::types::storage::{ChunkHeader, Space};
+use crate::types::version::{VersionQuestion, VersionRank};
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
@@ -33,6 +35,7 @@ pub(crate) fn repair_write(op: OpId, place: Place, record: Record, bodies: Vec<(
         multipart: Vec::new(),
         purpose: WritePurpose::Repair,
         stands_for: Vec::new(),
+        becomes_current: false,
     }
 }
 
@@ -75,6 +78,17 @@ pub struct RecordCopy {
     pub bodies: Vec<(Dot, Bytes)>,
 }
 
+impl RecordCopy {
+    /// Merges another copy, and keeps one body for each sibling that lives.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.record.merge(&other.record);
+        self.bodies.extend(other.bodies);
+        self.bodies.retain(|(dot, _)| self.record.find(*dot).is_some());
+        self.bodies.sort_by_key(|(dot, _)| *dot);
+        self.bodies.dedup_by_key(|(dot, _)| *dot);
+    }
+}
+
 /// What nodes say. `op` is always the operation of the node that asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
@@ -95,6 +109,8 @@ pub enum Message {
         /// The copy will be merged with others. So a home that is filling a lost disk may answer
         /// with what it has.
         to_merge: bool,
+        /// The coordinator looks for the key's current version, and gets [`ReadResult::Versions`].
+        versions: Option<VersionQuestion>,
     },
     /// A home's copy.
     ReadReply {
@@ -307,6 +323,8 @@ pub struct ReplicaWrite {
     pub purpose: WritePurpose,
     /// Homes that the receiver stands in for. Empty if it is a home itself (rule L6).
     pub stands_for: Vec<NodeId>,
+    /// The write must end up above all versions of its key, so the answer names a higher tick (rule V3).
+    pub becomes_current: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -329,6 +347,8 @@ pub struct WriteReceipt {
     pub beyond: Option<Context>,
     /// How many homes the node stood in for, in the message that it answers (rule H1).
     pub stands_for: u8,
+    /// The highest tick among the key's versions, if the write lies below it (rule V3).
+    pub higher: Option<Tick>,
 }
 
 /// A home's answer to a read.
@@ -339,6 +359,25 @@ pub enum ReadResult {
     /// The home's record has the digest that was named.
     Same,
     Copy(RecordCopy),
+    Versions(VersionsHeld),
+}
+
+/// What a node holds of a key's versions, as far as a [`VersionQuestion`] asks.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VersionsHeld {
+    /// The highest tick of the key, removed versions included.
+    pub highest: Tick,
+    /// The newest version with an id that is neither removed here nor skipped.
+    pub newest: Option<VersionId>,
+    /// The records of that version, of the null version, and of those that were asked for.
+    pub copies: Vec<RecordCopy>,
+}
+
+impl VersionsHeld {
+    pub(crate) fn record(&self, version: VersionId) -> Option<&Record> {
+        let mut records = self.copies.iter().map(|copy| &copy.record);
+        records.find(|record| record.version() == version)
+    }
 }
 
 /// Why a node did not do what it was asked. It has changed nothing.
@@ -368,6 +407,10 @@ pub enum Refusal {
     /// The bucket takes no new objects while a deletion checks that it is empty (rule B5).
     BucketDeleting,
     BucketDeleted,
+    /// The bucket's versioning has changed since the settings of this write were read (rule V4).
+    SettingsChanged,
+    /// Only a round may remove this version (rule V8).
+    Locked,
 }
 
 /// What is wanted of each index shard (rule Q4).
@@ -383,6 +426,18 @@ pub struct ShardWalk {
     pub live_max: u32,
     /// The most rows to scan per shard, deleted ones included.
     pub rows_max: u32,
+    pub kind: WalkKind,
+}
+
+/// Which records a walk returns.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WalkKind {
+    /// The one record of each key, in a bucket without versions.
+    Records,
+    /// The newest version or marker of each key.
+    Current,
+    /// All versions and markers of each key, from new to old. Each of them counts as live.
+    Versions,
 }
 
 /// Where to begin in a shard.
@@ -395,15 +450,57 @@ pub struct ShardCursor {
     /// What the coordinator has of this range already: where it ends, and its digest. If the
     /// receiver's digest is equal, it sends no rows.
     pub known: Option<(WalkEnd, Digest)>,
+    /// The versions of the first key begin below this rank.
+    pub below: Option<VersionRank>,
+    /// Keys on which the walks of the copies differ. If there are any, the node answers these and does not walk.
+    pub questions: Vec<(String, VersionQuestion)>,
 }
 
 /// Where a walk ended.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WalkEnd {
+    /// At this version of a key, inclusive. There may be older ones.
+    Within(String, VersionRank),
     /// At this key, inclusive. There may be more.
     Cut(String),
     /// At the end of the prefix.
     Exhausted,
+}
+
+/// Where a row stands in a walk: by key, then from new to old. Without a rank it is behind its key's versions.
+pub(crate) type WalkPosition<'a> = (&'a str, Reverse<Option<VersionRank>>);
+
+impl WalkEnd {
+    /// The end of a walk whose last row is at this position.
+    pub(crate) fn at((key, Reverse(rank)): WalkPosition<'_>) -> Self {
+        rank.map_or_else(|| Self::Cut(key.into()), |rank| Self::Within(key.into(), rank))
+    }
+
+    /// `None`: the walk is exhausted.
+    pub(crate) fn position(&self) -> Option<WalkPosition<'_>> {
+        match self {
+            Self::Within(key, rank) => Some((key, Reverse(Some(*rank)))),
+            Self::Cut(key) => Some((key, Reverse(None))),
+            Self::Exhausted => None,
+        }
+    }
+
+    pub(crate) fn includes(&self, position: WalkPosition<'_>) -> bool {
+        self.position().is_none_or(|last| position <= last)
+    }
+}
+
+impl Ord for WalkEnd {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let (own, theirs) = (self.position(), other.position());
+        (own.is_none(), own).cmp(&(theirs.is_none(), theirs))
+    }
+}
+
+impl PartialOrd for WalkEnd {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// What a shard holds.
@@ -417,6 +514,8 @@ pub enum ShardRows {
         rows: Vec<(String, EncodedRecord)>,
         end: WalkEnd,
     },
+    /// The answers to [`ShardCursor::questions`], in their order.
+    Versions(Vec<VersionsHeld>),
 }
 
 /// An encoded row of [`Space::Uploads`] or [`Space::Parts`]. `replica/rows/multipart.rs` merges its

@@ -19,7 +19,10 @@ pub mod round_message;
 pub mod route_reply;
 
 /// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = SHARING_LEVEL;
+pub const FORMAT_LEVEL: u16 = VERSIONS_LEVEL;
+
+/// The first level with versions, locks and amendments (rule V12).
+pub const VERSIONS_LEVEL: u16 = 5;
 
 /// The level of release 0.3.0, which enforces settings that older members would ignore or misread.
 pub const SHARING_LEVEL: u16 = 4;

@@ -14,11 +14,12 @@ use crate::types::codec::DecodeError;
 use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::{NodeId, ObjectKey, SYSTEM_BUCKET, Tick};
+use crate::types::planted::Planted;
 use crate::wire::format::record::bytes_digest;
 use crate::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use crate::wire::request::{
-    Answer, Get, GetOutcome, List, Put, PutValue, ReadFault, Request, Upload, UploadStep, WantedBodies, WriteError,
-    WriteFault,
+    Answer, Get, GetOutcome, List, Listed, Put, PutValue, ReadFault, Request, Upload, UploadStep, WantedBodies,
+    WriteError, WriteFault,
 };
 
 /// How often a change begins again because another one came first.
@@ -46,6 +47,7 @@ impl RegistryRow {
             },
             r: None,
             bodies: WantedBodies::Newest,
+            version: None,
         }
     }
 
@@ -104,7 +106,7 @@ impl RegistryRow {
 /// Why a bucket was not deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DeleteBucketFault {
-    /// It holds an object or an open upload. Nothing changed.
+    /// It holds an object, a version, a marker or an open upload (rule V11). Nothing changed.
     NotEmpty,
     /// Its contents could not be listed. Nothing changed.
     Read(ReadFault),
@@ -127,6 +129,7 @@ pub struct BucketDeletion {
     /// A member runs a release without rounds, so rows are written as that release does it.
     is_plain: bool,
     attempts: u32,
+    planted: Option<Planted>,
 }
 
 enum Stage {
@@ -154,7 +157,15 @@ impl BucketDeletion {
             is_closed: false,
             is_plain: false,
             attempts: 0,
+            planted: None,
         }
+    }
+
+    /// For the simulator.
+    #[must_use]
+    pub const fn with_planted(mut self, planted: Option<Planted>) -> Self {
+        self.planted = planted;
+        self
     }
 
     /// The bucket as this deletion has last read or written it.
@@ -201,6 +212,11 @@ impl BucketDeletion {
                 delimiter: String::new(),
                 after: String::new(),
                 count_max: 1,
+                what: if settings.versioning.has_versions() && !Planted::MarkersLookEmpty.is(self.planted) {
+                    Listed::Versions { below: None }
+                } else {
+                    Listed::Objects
+                },
             }),
             Stage::Close => Request::Put(put(BucketState::Deleting)),
             Stage::Delete => Request::Put(put(BucketState::Deleted)),

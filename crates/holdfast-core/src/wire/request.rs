@@ -6,12 +6,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::types::bucket::BucketSettings;
+use crate::types::amendment::Amendment;
+use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::condition::{Unmet, WriteCondition};
 use crate::types::content::{Manifest, StoredBody};
 use crate::types::context::Context;
-use crate::types::ids::{ChunkId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, UploadId};
+use crate::types::ids::{ChunkId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, UploadId, VersionId};
 use crate::types::record::Record;
+use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
 
 /// A request with what all requests share.
@@ -70,16 +72,47 @@ pub struct Put {
 }
 
 impl Put {
-    /// Whether a round decides the write (rule C1).
+    /// Whether a round decides the write (rules C1, V6, V8).
     #[must_use]
     pub const fn needs_round(&self) -> bool {
-        self.condition.is_some() || self.settings.strict
+        let by_value = match self.value {
+            PutValue::Amendment(_) => true,
+            PutValue::Removal { version, .. } => {
+                !version.is_null() && matches!(self.settings.versioning, Versioning::Locked)
+            }
+            _ => false,
+        };
+        by_value || self.condition.is_some() || self.settings.strict
+    }
+
+    /// Whether the write must end up above all versions of its key (rule V3).
+    pub(crate) const fn becomes_current(&self) -> bool {
+        self.settings.versioning.has_versions() && matches!(self.value, PutValue::Object { .. } | PutValue::Deletion)
+    }
+
+    /// Whether the write adds something that a listing shows. A bucket that is being deleted refuses it.
+    pub(crate) const fn is_shown(&self) -> bool {
+        self.becomes_current() || matches!(self.value, PutValue::Object { .. } | PutValue::ExpiryMarker { .. })
     }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutValue {
+    /// In a bucket with versions, this writes a marker.
     Deletion,
+    /// Deletes a version for good.
+    Removal {
+        version: VersionId,
+        bypasses_governance: bool,
+    },
+    /// A job's marker, which hides the version that the job has read and no later one (rule V9).
+    ExpiryMarker {
+        above: VersionRank,
+        /// Its Last-Modified, in Unix milliseconds.
+        date_ms: u64,
+    },
+    /// Changes tags, ACL or lock of a stored sibling (rule V6).
+    Amendment(Box<Amendment>),
     /// A job's deletion of the siblings that the put's context covers. It hides no other sibling (rule D6).
     /// A round treats it as an ordinary deletion.
     Expiry,
@@ -100,6 +133,8 @@ pub struct Get {
     /// Copies to ask, if not the bucket's R.
     pub r: Option<u8>,
     pub bodies: WantedBodies,
+    /// `None`: the current version.
+    pub version: Option<VersionId>,
 }
 
 /// Which body rows a read returns.
@@ -123,6 +158,20 @@ pub struct List {
     pub after: String,
     /// Keys and common prefixes together.
     pub count_max: u32,
+    pub what: Listed,
+}
+
+/// What a listing has an entry for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Listed {
+    /// Each key whose current version is an object.
+    #[default]
+    Objects,
+    /// Each version and marker, within a key from new to old.
+    Versions {
+        /// The page begins within the key [`List::after`], below this rank.
+        below: Option<VersionRank>,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -256,6 +305,8 @@ pub enum Answer {
 pub struct PutOutcome {
     /// The dot of the write. Its tick is the object's modification time.
     pub dot: Dot,
+    /// The version that was written, removed or amended.
+    pub version: VersionId,
     /// A later put with this context replaces exactly what this one left.
     pub context: Context,
     pub etag: String,
@@ -279,7 +330,7 @@ pub struct PutOutcome {
 /// What a read found.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GetOutcome {
-    /// The merged record. It has no siblings if the key does not exist.
+    /// The merged record of the version that was asked for. It has no siblings if there is none.
     pub record: Record,
     pub bodies: Vec<(Dot, Bytes)>,
     pub coordinator: NodeId,
@@ -415,6 +466,8 @@ pub enum WriteFault {
     /// The bucket is closed while a deletion checks that it is empty (rule B5).
     BucketDeleting,
     BucketDeleted,
+    /// The bucket's versioning has changed since the settings of this write were read (rule V4).
+    SettingsChanged,
 }
 
 impl WriteFault {

@@ -8,7 +8,8 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::RequestId;
 use crate::types::paxos::{AcceptorState, Ballot, Receipt};
 use crate::types::place::Place;
-use crate::wire::message::{MultipartRow, ReadResult, RecordCopy};
+use crate::types::version::VersionQuestion;
+use crate::wire::message::{MultipartRow, ReadResult, RecordCopy, VersionsHeld};
 
 /// Names one round.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +29,20 @@ pub struct Proposal {
     pub receipts: Vec<Receipt>,
     /// Rows of the uploads that the round completes.
     pub uploads: Vec<MultipartRow>,
+    /// The records of other versions than the null version: those that the round changes, those that it
+    /// has judged by, and those that the passed receipts name (rule V7).
+    pub versions: Vec<RecordCopy>,
+}
+
+impl Proposal {
+    pub(crate) fn copies(&self) -> impl Iterator<Item = &RecordCopy> {
+        core::iter::once(&self.copy).chain(&self.versions)
+    }
+
+    pub(crate) fn body_bytes(&self) -> usize {
+        let bodies = self.copies().flat_map(|copy| &copy.bodies);
+        bodies.map(|(_, body)| body.len()).sum()
+    }
 }
 
 /// An acceptor state with the proposal that it has accepted.
@@ -71,6 +86,8 @@ pub enum RoundRequest {
         requests: Vec<RequestId>,
         /// The round will store a new object, so a home with a full disk refuses.
         adds_data: bool,
+        /// The versions that the round needs. `None`: it concerns only the null version.
+        versions: Option<VersionQuestion>,
     },
     /// Store this proposal beside the record, unless you have promised a higher round.
     Accept(RoundId, Proposal),
@@ -106,6 +123,9 @@ pub struct PrepareReply {
     pub acceptor: AcceptorCopy,
     pub record: ReadResult,
     pub receipts: Vec<Receipt>,
+    /// If versions were asked for: the home's clock in Unix milliseconds (rule V8), and what it holds of
+    /// them, without the null version.
+    pub versions: Option<(u64, VersionsHeld)>,
 }
 
 /// What a home answers, once that is synced.

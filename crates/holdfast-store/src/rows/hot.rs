@@ -42,7 +42,10 @@ pub(super) struct HotRows {
 
 /// The key in the cache. `None`: rows of this keyspace are seldom read twice.
 pub(super) fn key_of(id: KeyspaceId, key: &[u8]) -> Option<Vec<u8>> {
-    let is_cached = matches!(id, KeyspaceId::Space(Space::Rows | Space::Bodies | Space::Counts));
+    let is_cached = matches!(
+        id,
+        KeyspaceId::Space(Space::Rows | Space::Bodies | Space::Counts | Space::Versions)
+    );
     is_cached.then(|| [&[id.number()], key].concat())
 }
 

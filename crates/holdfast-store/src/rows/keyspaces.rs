@@ -64,7 +64,7 @@ fn tuning(id: KeyspaceId) -> KeyspaceCreateOptions {
             // no filter.
             .expect_point_read_hits(true)
             .with_kv_separation(Some(separation())),
-        KeyspaceId::Space(Space::Rows) => options.data_block_restart_interval_policy(whole_keys()),
+        KeyspaceId::Space(Space::Rows | Space::Versions) => options.data_block_restart_interval_policy(whole_keys()),
         // Every flush is compacted, because that runs the idle callback.
         KeyspaceId::Marks => options.compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(1))),
         KeyspaceId::Space(_) | KeyspaceId::Chunks => options,
@@ -88,7 +88,7 @@ fn whole_keys() -> RestartIntervalPolicy {
 /// Size at which a keyspace's memtable is flushed.
 pub(super) fn memtable_bytes_max(id: KeyspaceId, options: &Options) -> u64 {
     match id {
-        KeyspaceId::Space(Space::Rows | Space::Bodies) => options.memtable_bytes_max,
+        KeyspaceId::Space(Space::Rows | Space::Bodies | Space::Versions) => options.memtable_bytes_max,
         KeyspaceId::Chunks => CHUNKS_MEMTABLE_BYTES,
         KeyspaceId::Space(Space::HintBodies | Space::Proposals) => HINT_BODIES_MEMTABLE_BYTES,
         KeyspaceId::Space(
@@ -100,7 +100,8 @@ pub(super) fn memtable_bytes_max(id: KeyspaceId, options: &Options) -> u64 {
             | Space::ChunkHints
             | Space::Dead
             | Space::Registers
-            | Space::Receipts,
+            | Space::Receipts
+            | Space::HintVersions,
         )
         | KeyspaceId::Marks => SMALL_MEMTABLE_BYTES,
     }

@@ -27,6 +27,7 @@ impl PutOp {
     pub(super) fn answer_done(&mut self, step: &mut CoordinatorStep<'_>) {
         let outcome = PutOutcome {
             dot: self.sibling.dot,
+            version: self.place.version,
             context: self.context_to_tell(step),
             etag: self.sibling.content.etag.clone(),
             siblings: self.copy.record.sibling_count() as u32,
@@ -38,6 +39,7 @@ impl PutOp {
             hinted: self.pass.tally.stand_ins(Vote::Yes).collect(),
             clocks: self.clocks.clone(),
         };
+        self.remember_answer(step);
         self.answer(step, Answer::Put(outcome));
     }
 

@@ -54,10 +54,12 @@ impl PutOp {
         } else {
             step.hints_mut().merge(&self.place, &self.copy, &owes)?
         };
+        let before = merged.before.filter(|_| self.place.version.is_null());
         // As a new home, this node may have been filled with siblings that the write must replace (rule D4).
-        if let Some(before) = merged.before.filter(|before| must_be_shown(before, &self.own_context)) {
+        if let Some(before) = before.filter(|before| must_be_shown(before, &self.own_context)) {
             self.pass.beyond.get_or_insert_default().merge(before.context());
         }
+        self.note_own_highest(step)?;
         self.wait_for_own(step, merged.seq);
         self.ask_first(step);
         Ok(())
@@ -139,6 +141,7 @@ impl PutOp {
             multipart: self.request.multipart.clone(),
             purpose: WritePurpose::Commit,
             stands_for: self.pass.stand_ins.owed_by(home),
+            becomes_current: self.request.becomes_current,
         };
         let left_ms = (self.request.deadline_us.saturating_sub(step.now().mono_us) / 1000) as u32;
         let about = About {

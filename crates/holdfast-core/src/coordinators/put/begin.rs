@@ -4,8 +4,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::contents::content_of;
+use crate::coordinators::contents::{content_of, version_of};
 use crate::coordinators::put::ask::{ask_those_up, is_sloppy};
+use crate::coordinators::put::version::fixed_dot;
 use crate::coordinators::put::{OwnSibling, Pass, Phase, PutOp, PutRequest};
 use crate::origin::Origin;
 use crate::replica::disk::clock::BoundNotDurable;
@@ -17,7 +18,7 @@ use crate::stand_ins::StandIns;
 use crate::types::bucket::BucketSettings;
 use crate::types::content::Content;
 use crate::types::context::Context;
-use crate::types::ids::{Dot, NodeId, RequestId, Tick};
+use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
@@ -56,6 +57,26 @@ impl IncomingPut {
             may_have_begun: false,
             granted_up_to: origin.granted_up_to(),
         })
+    }
+
+    /// The version whose record the write changes.
+    pub(crate) fn version(&self, step: &CoordinatorStep<'_>) -> VersionId {
+        let Self { put, request, .. } = self;
+        if step.is_planted(Planted::VersionIdIgnoresContent)
+            && put.becomes_current()
+            && put.settings.versioning.is_enabled()
+        {
+            return VersionId(request.0.max(1));
+        }
+        version_of(put, *request, !self.multipart.is_empty())
+    }
+
+    /// The place of that record.
+    pub(super) fn place(&self, step: &CoordinatorStep<'_>) -> Place {
+        Place {
+            version: self.version(step),
+            ..step.buckets().place(&self.put.settings, &self.put.key)
+        }
     }
 
     /// Undoes [`Self::of`].
@@ -103,7 +124,7 @@ impl PutOp {
             multipart,
             ..
         } = incoming;
-        let place = step.buckets().place(&put.settings, &put.key);
+        let place = incoming.place(step);
         let settings = BucketSettings {
             w: put.w.unwrap_or(put.settings.w),
             ..put.settings
@@ -119,7 +140,7 @@ impl PutOp {
             // The lease is over: the node that forwarded the write gives it to another home.
             return Err(NotBegun::Answered);
         }
-        let (content, body) = content_of(&put.value);
+        let (content, body) = content_of(put);
         if let Some(fault) = too_late(step, &content, *content_ms) {
             return Err(incoming.refuse(step, fault));
         }
@@ -136,6 +157,8 @@ impl PutOp {
                 settings,
                 is_blind: put.context.is_none(),
                 is_expiry: put.value == PutValue::Expiry && !step.is_planted(Planted::ExpiryAtPresentTime),
+                fixed_dot: fixed_dot(step, &put.value),
+                becomes_current: put.becomes_current(),
                 waits_for_all: put.wait_all,
                 multipart: multipart.clone(),
                 given: put.context.clone().unwrap_or_default(),
@@ -172,8 +195,13 @@ impl PutOp {
                 repairing: Vec::new(),
             },
             refusal: None,
+            above: Tick(0),
         });
-        op.write_first(step, before, put.context.as_ref())?;
+        if op.place.version.is_null() {
+            op.write_first(step, before, put.context.as_ref())?;
+        } else {
+            op.write_version(step, before)?;
+        }
         Ok(op)
     }
 

@@ -73,7 +73,15 @@ impl CoordinatorStep<'_> {
             retried: Some(incoming.request),
             ..rows
         };
-        Load::key(&self.buckets().place(&put.settings, &put.key), rows).and(Load::multipart(&incoming.multipart))
+        let place = incoming.place(self);
+        // A version's earlier attempt may have another request id, and is sent again with its body.
+        let bodies = if place.version.is_null() {
+            rows.bodies
+        } else {
+            WantedBodies::All
+        };
+        let load = Load::key(&place, KeyRows { bodies, ..rows }).and(Load::multipart(&incoming.multipart));
+        load.and(Load::for_current(&place, put.becomes_current()))
     }
 }
 

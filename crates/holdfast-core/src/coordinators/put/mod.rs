@@ -13,6 +13,7 @@ pub(crate) mod begin;
 pub(crate) mod load;
 pub(crate) mod retry;
 pub(crate) mod second_pass;
+pub(crate) mod version;
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -66,6 +67,8 @@ pub(crate) struct PutOp {
     pass: Pass,
     /// The first refusal. It is told when too few homes are left.
     refusal: Option<Refusal>,
+    /// The highest tick that homes have seen among the key's other versions (rule V3).
+    above: Tick,
 }
 
 /// What the client asked for, and until when.
@@ -77,6 +80,10 @@ struct PutRequest {
     is_blind: bool,
     /// A job deletes what it has read (rule D6).
     is_expiry: bool,
+    /// The dot of a write that takes none from the clock.
+    fixed_dot: Option<Dot>,
+    /// The write must end up above all versions of its key (rule V3).
+    becomes_current: bool,
     /// The client waits for every home, not only for W.
     waits_for_all: bool,
     /// Rows of an upload that change in the same batch.
@@ -161,6 +168,9 @@ impl PutOp {
         copy: &mut LocalCopy,
         own: &mut Context,
     ) -> Result<Dot, NotBegun> {
+        if let Some(dot) = self.request.fixed_dot {
+            return Ok(dot);
+        }
         if self.request.is_expiry {
             let tick = own.tick_max().max(Tick(1));
             let tick = if step.is_planted(Planted::ExpiryAboveReadTick) {
@@ -177,7 +187,13 @@ impl PutOp {
         if !step.is_planted(Planted::AttemptsNotCovered) {
             own.cover_attempts(self.request.id, self.request.granted_up_to);
         }
-        let seen = copy.record.tick_max().max(own.tick_max());
+        let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;
+        let seen = copy
+            .record
+            .tick_max()
+            .max(own.tick_max())
+            .max(self.above)
+            .max(highest.tick);
         let (local, tick) = step
             .disk_mut()
             .issue_tick(&copy.local, seen)
@@ -193,6 +209,14 @@ impl PutOp {
         })
     }
 
+    fn own_sibling(&self) -> Sibling {
+        Sibling {
+            dot: self.sibling.dot,
+            request: self.request.id,
+            content: self.sibling.content.clone(),
+        }
+    }
+
     /// Writes this node's copy with a new dot.
     fn write_own(
         &mut self,
@@ -202,12 +226,12 @@ impl PutOp {
     ) -> Result<(), NotBegun> {
         let mut after = before.clone().unwrap_or_default();
         self.sibling.dot = self.new_dot(step, &mut after, &mut own)?;
-        let sibling = Sibling {
-            dot: self.sibling.dot,
-            request: self.request.id,
-            content: self.sibling.content.clone(),
-        };
-        after.record.put(&own, sibling);
+        if self.place.version.is_null() {
+            after.record.put(&own, self.own_sibling());
+        } else {
+            after.record.merge(&self.version_record());
+            own = Context::new();
+        }
         if !self.request.is_blind && after.record.sibling_count() > SIBLINGS_MAX {
             self.request.origin.answer(step, unchanged(WriteFault::TooManySiblings));
             return Err(NotBegun::Answered);
@@ -218,7 +242,7 @@ impl PutOp {
             .siblings()
             .iter()
             .filter(|sibling| sibling.dot != self.sibling.dot);
-        let bodies = step.rows().read_bodies_in(self.role.body_space(), &self.place, kept);
+        let bodies = step.rows().read_bodies_in(self.role.held().bodies(), &self.place, kept);
         let mut bodies = bodies.map_err(|_| NotBegun::Damaged)?;
         if !self.sibling.body.is_empty() {
             bodies.push((self.sibling.dot, self.sibling.body.clone()));
@@ -254,7 +278,9 @@ impl PutOp {
     /// forgotten the rest of it, and must not get it back (rule S1).
     fn alone(&self, record: Record, bodies: Vec<(Dot, Bytes)>) -> RecordCopy {
         let mut alone = Record::new();
-        if let Some(sibling) = record.find(self.sibling.dot) {
+        if !self.place.version.is_null() {
+            alone = self.version_record();
+        } else if let Some(sibling) = record.find(self.sibling.dot) {
             alone.put(&self.own_context, sibling.clone());
         }
         let bodies = bodies.into_iter().filter(|(dot, _)| *dot == self.sibling.dot).collect();
@@ -323,13 +349,19 @@ impl PutOp {
                     self.pass.tally.set(from, Vote::Yes);
                 }
                 // A home with a later round's sibling shows it, unless that has replaced this write.
-                if written.beyond.is_none() && round_tick(&written.context) > self.sibling.dot.tick {
+                if written.beyond.is_none()
+                    && written.higher.is_none()
+                    && round_tick(&written.context) > self.sibling.dot.tick
+                {
                     self.write_no_more();
                 }
                 self.clocks.retain(|(node, _)| *node != from);
                 self.clocks.push((from, written.context));
                 if let Some(beyond) = written.beyond {
                     self.pass.beyond.get_or_insert_default().merge(&beyond);
+                }
+                if let Some(higher) = written.higher {
+                    self.rise_above(higher);
                 }
             }
             Err(refusal) => {
@@ -360,14 +392,15 @@ impl Operation<CoordinatorLayer> for PutOp {
                 Message::WriteReply {
                     result: Ok(receipt), ..
                 },
-            ) => receipt.beyond.is_some(),
+            ) => receipt.beyond.is_some() || receipt.higher.is_some(),
             _ => false,
         };
         let may_write = has_seen_more || self.pass.beyond.is_some();
         if self.role == Role::Home && (self.is_answered() || !may_write) {
             return Load::NONE;
         }
-        Load::key(&self.place, KeyRows::ALL).and(Load::multipart(&self.request.multipart))
+        let load = Load::key(&self.place, KeyRows::ALL).and(Load::multipart(&self.request.multipart));
+        load.and(Load::for_current(&self.place, self.request.becomes_current))
     }
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

@@ -59,6 +59,7 @@ impl PutOp {
         if must_be_shown(&copy.record, &self.own_context) {
             self.pass.beyond = Some(copy.record.context().clone());
         }
+        self.note_own_highest(step).map_err(|_| NotBegun::Damaged)?;
         self.send_as_it_is(step, copy.record, bodies)
     }
 
@@ -120,7 +121,7 @@ impl PutOp {
 
     /// Sends this node's copy as it is. The copy may not be synced yet, and counts once it is. Rows
     /// of the upload may be missing if the copy came by a repair.
-    fn send_as_it_is(
+    pub(super) fn send_as_it_is(
         &mut self,
         step: &mut CoordinatorStep<'_>,
         record: Record,
@@ -168,7 +169,8 @@ impl PutOp {
         };
         let beyond = self.pass.beyond.clone().unwrap_or_default();
         let alive = copy.record.siblings().iter().any(|sibling| beyond.covers(sibling.dot));
-        if alive || !copy.record.context().includes(&beyond) {
+        // Another attempt at a version may lie below what the homes have shown to this one.
+        if alive || !self.place.version.is_null() || !copy.record.context().includes(&beyond) {
             return self.fail(step, timed_out_write(&self.pass.tally));
         }
         self.settle_now(step, copy)

@@ -33,7 +33,9 @@ impl PutOp {
         };
         let may_follow = passes_above < PASSES_ABOVE_MAX || self.pass.tally.is_met_by_homes();
         let is_due = self.request.is_blind && may_follow && self.pass.beyond.is_some();
-        is_due && !step.is_planted(Planted::SecondPassLeftOut)
+        let is_left_out = step.is_planted(Planted::SecondPassLeftOut)
+            || step.is_planted(Planted::VersionNotLifted) && self.request.becomes_current;
+        is_due && !is_left_out
     }
 
     /// A conditional write has replaced this one, and with it all that homes had acknowledged. To
@@ -55,10 +57,10 @@ impl PutOp {
             Ok(before) => before,
             Err(_) => return self.fail(step, WriteFault::Damaged),
         };
-        if before
-            .as_ref()
-            .is_some_and(|copy| step.acceptor().is_replaced_by_round(self.sibling.dot, &copy.record))
-        {
+        if before.as_ref().is_some_and(|copy| {
+            copy.record.has_final_rank()
+                || self.place.version.is_null() && step.acceptor().is_replaced_by_round(self.sibling.dot, &copy.record)
+        }) {
             self.write_no_more();
             return self.judge(step);
         }

@@ -7,7 +7,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::coordinators::round::decide::Decision;
+use crate::coordinators::round::decide::{Decision, Written};
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::replica::parts::Parts;
@@ -49,10 +49,7 @@ impl CommitOp {
         content_ms: u64,
     ) {
         let written = decided.iter().filter(|(_, decision)| decision.is_ok());
-        let settings_version = written
-            .filter_map(|(write, _)| write.adds_data_under)
-            .max()
-            .unwrap_or(0);
+        let settings_version = written.filter_map(|(write, _)| write.shown_under()).max().unwrap_or(0);
         let op = Self {
             id: step.new_op(),
             about: About {
@@ -61,7 +58,7 @@ impl CommitOp {
             },
             context: proposal.copy.record.context().clone(),
             siblings: proposal.copy.record.sibling_count() as u32,
-            body_bytes: proposal.copy.bodies.iter().map(|(_, body)| body.len()).sum(),
+            body_bytes: proposal.body_bytes(),
             unanswered: decided,
             tally: step.voters(&round.place, round.n),
             refusal: None,
@@ -111,7 +108,7 @@ impl CommitOp {
         if synced < needed && !step.is_planted(Planted::AnswerBeforeCommit) {
             return is_late.then_some(unknown(WriteFault::TimedOut { needed, synced }));
         }
-        let (dot, context) = match decision {
+        let Written { dot, version, context } = match decision {
             Ok(_) if step.now().mono_us < write.waits_for_all_us && !self.tally.is_settled() => return None,
             Ok(_) if write.intent == Intent::AbortUpload => return Some(Answer::UploadAborted),
             Ok(written) => written.clone(),
@@ -119,6 +116,7 @@ impl CommitOp {
         };
         Some(Answer::Put(PutOutcome {
             dot,
+            version,
             context,
             etag: write.content.etag.clone(),
             siblings: self.siblings,

@@ -6,20 +6,37 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
+use crate::coordinators::round::versions::DraftVersions;
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::types::condition::Unmet;
 use crate::types::context::Context;
-use crate::types::ids::{Dot, RequestId, Tick};
+use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 use crate::types::paxos::{Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::Sibling;
+use crate::types::version::VersionQuestion;
 use crate::wire::message::{ReadResult, RecordCopy};
-use crate::wire::request::WriteFault;
+use crate::wire::request::{PutValue, WriteFault};
 use crate::wire::round_message::{AcceptorCopy, PrepareReply, Proposal};
 
-/// What a write is told if the proposal is chosen: its dot and the context that it left.
-pub(super) type Decision = Result<(Dot, Context), WriteFault>;
+/// A proposal that inherits this many receipts takes no new write, so that it stays small.
+const INHERITED_MAX: usize = 128;
+
+/// A proposal takes no further write once the bodies of its versions have this many bytes.
+const VERSIONS_BYTES_MAX: usize = 1 << 20;
+
+/// What a write is told if the proposal is chosen.
+pub(super) type Decision = Result<Written, WriteFault>;
+
+#[derive(Clone)]
+pub(super) struct Written {
+    pub(super) dot: Dot,
+    pub(super) version: VersionId,
+    /// The context that the write has left.
+    pub(super) context: Context,
+}
 
 /// A proposal in the making.
 pub(super) struct Draft {
@@ -28,16 +45,29 @@ pub(super) struct Draft {
     stored: Vec<Receipt>,
     /// The time of new siblings, in Unix milliseconds.
     now_ms: u64,
+    versions: DraftVersions,
+    /// How many writes it has decided.
+    decided: usize,
 }
 
 impl Draft {
     /// Begins with the key as found. `own` is the copy whose digest the homes were told.
-    pub(super) fn new(step: &CoordinatorStep<'_>, own: RecordCopy, promises: Vec<PrepareReply>, now_ms: u64) -> Self {
+    pub(super) fn new(
+        step: &CoordinatorStep<'_>,
+        own: RecordCopy,
+        promises: Vec<PrepareReply>,
+        asked: VersionQuestion,
+        now_ms: u64,
+    ) -> Self {
+        let mut versions = DraftVersions::new(asked, now_ms);
         let committed_by_all = promises.iter().map(|promise| promise.acceptor.state.committed).min();
         let (mut copy, mut highest, mut stored) = (own, AcceptorCopy::default(), Vec::new());
         for promise in promises {
             if let ReadResult::Copy(theirs) = promise.record {
-                merge(&mut copy, theirs);
+                copy.merge(theirs);
+            }
+            if let Some((wall_ms, held)) = promise.versions {
+                versions.add_promise(step, wall_ms, held);
             }
             highest.merge(promise.acceptor);
             stored.extend(promise.receipts);
@@ -54,24 +84,36 @@ impl Draft {
                 ..Proposal::default()
             },
         };
-        merge(&mut proposal.copy, copy);
+        proposal.copy.merge(copy);
+        versions.inherit(step, &mut proposal);
         Self {
             proposal,
             stored,
             now_ms,
+            versions,
+            decided: 0,
         }
     }
 
-    pub(super) const fn receipt_count(&self) -> usize {
-        self.proposal.receipts.len()
+    /// Whether this round can decide a write. If not, the write waits for the next one.
+    pub(super) fn can_decide(&mut self, write: &RoundWrite) -> bool {
+        self.proposal.receipts.len() < INHERITED_MAX + 2 * self.decided
+            && (self.decided == 0 || self.versions.body_bytes() < VERSIONS_BYTES_MAX)
+            && self.versions.suffice_for(write, &self.proposal.copy.record)
+    }
+
+    /// What the homes must be asked before anything can be proposed. `None`: this draft can be.
+    pub(super) fn missing_versions(&self) -> Option<VersionQuestion> {
+        self.versions.missing(self.decided > 0)
     }
 
     /// Decides one write, after all that were decided before it.
     pub(super) fn decide(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> Decision {
+        self.decided += 1;
         let earlier = self
             .earlier_decision(write)
             .filter(|_| !step.is_planted(Planted::ReceiptsIgnored));
-        let dot = earlier.unwrap_or_else(|| self.first_decision(step, write))?;
+        let (dot, version) = earlier.unwrap_or_else(|| self.first_decision(step, write))?;
         for row in &write.uploads {
             if !self.proposal.uploads.contains(row) {
                 self.proposal.uploads.push(row.clone());
@@ -79,14 +121,14 @@ impl Draft {
         }
         // The client of a retry has not seen what others have written since.
         let record = &self.proposal.copy.record;
-        let is_alone = record.siblings().iter().all(|sibling| sibling.dot == dot);
+        let is_alone = version.is_null() && record.siblings().iter().all(|sibling| sibling.dot == dot);
         let mut context = if is_alone {
             record.context().clone()
         } else {
             Context::new()
         };
         context.add(dot);
-        Ok((dot, context))
+        Ok(Written { dot, version, context })
     }
 
     fn receipt(&self, request: RequestId) -> Option<&Receipt> {
@@ -98,9 +140,12 @@ impl Draft {
     }
 
     /// What an earlier attempt was told. A sibling that lives needs no receipt.
-    fn earlier_decision(&self, write: &RoundWrite) -> Option<Result<Dot, WriteFault>> {
+    fn earlier_decision(&mut self, write: &RoundWrite) -> Option<Result<(Dot, VersionId), WriteFault>> {
         let (is_same, outcome) = if let Some(receipt) = self.receipt(write.receipt) {
-            (receipt.fingerprint == write.fingerprint, receipt.outcome.map(round_dot))
+            let written = |tick| (round_dot(tick), receipt.version.unwrap_or_default());
+            (receipt.fingerprint == write.fingerprint, receipt.outcome.map(written))
+        } else if !write.version.is_null() {
+            (true, Ok((self.versions.earlier_attempt(write)?, write.version)))
         } else {
             let sibling = self
                 .proposal
@@ -111,7 +156,7 @@ impl Draft {
             let (was, is) = (&sibling.content, &write.content);
             (
                 (was.kind, was.size, &was.etag) == (is.kind, is.size, &is.etag),
-                Ok(sibling.dot),
+                Ok((sibling.dot, VersionId::NULL)),
             )
         };
         Some(if is_same {
@@ -121,7 +166,11 @@ impl Draft {
         })
     }
 
-    fn first_decision(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> Result<Dot, WriteFault> {
+    fn first_decision(
+        &mut self,
+        step: &CoordinatorStep<'_>,
+        write: &RoundWrite,
+    ) -> Result<(Dot, VersionId), WriteFault> {
         let is_closed = write
             .closing_receipt()
             .is_some_and(|upload| self.receipt(upload).is_some());
@@ -131,9 +180,12 @@ impl Draft {
         if write.content.is_past_commit(self.now_ms) {
             return Err(WriteFault::CommitDeadlinePassed);
         }
-        let copy = &mut self.proposal.copy;
-        let tick = Tick::from_millis(self.now_ms).max(copy.record.tick_max().next());
-        let outcome = write.check(&copy.record).map(|()| tick);
+        self.versions
+            .refuse_if_only_hinted(step, write, &self.proposal.copy.record)?;
+        let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
+        let tick = Tick::from_millis(self.now_ms).max(highest.next());
+        let outcome = self.apply(step, write, round_dot(tick));
+        let is_named = !write.version.is_null() || matches!(write.put.value, PutValue::Amendment(_));
         // A refusal gets a receipt, too. Otherwise a late attempt at the same request could succeed
         // after the client has been told that it failed.
         let closing = write.closing_receipt().filter(|_| outcome.is_ok());
@@ -141,12 +193,29 @@ impl Draft {
             self.proposal.receipts.push(Receipt {
                 request,
                 fingerprint: write.fingerprint,
-                outcome,
+                outcome: outcome.map(|dot| dot.tick),
+                version: (is_named && outcome.is_ok()).then_some(write.version),
             });
         }
-        let mut dot = round_dot(outcome.map_err(WriteFault::Unmet)?);
+        outcome.map(|dot| (dot, write.version)).map_err(WriteFault::Unmet)
+    }
+
+    /// Changes the proposal by a write, if its condition holds. Returns the dot that it has taken.
+    fn apply(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, mut dot: Dot) -> Result<Dot, Unmet> {
+        let copy = &mut self.proposal.copy;
         if write.intent == Intent::AbortUpload {
             return Ok(dot);
+        }
+        match &write.put.value {
+            PutValue::Amendment(amendment) => return self.versions.amend(amendment, copy).map(|()| dot),
+            PutValue::Removal {
+                version,
+                bypasses_governance,
+            } if !version.is_null() => return self.versions.remove(step, write, *bypasses_governance, dot),
+            _ => self.versions.check(step, write, &copy.record)?,
+        }
+        if !write.version.is_null() {
+            return Ok(self.versions.put(step, write, dot));
         }
         let seen = copy.record.context().clone();
         if step.is_planted(Planted::RoundUsesOwnActor) {
@@ -167,16 +236,8 @@ impl Draft {
         Ok(dot)
     }
 
-    pub(super) fn into_proposal(self) -> Proposal {
+    pub(super) fn into_proposal(mut self) -> Proposal {
+        self.versions.add_to(&mut self.proposal);
         self.proposal
     }
-}
-
-/// Merges two copies, and keeps one body for each sibling that lives.
-fn merge(copy: &mut RecordCopy, other: RecordCopy) {
-    copy.record.merge(&other.record);
-    copy.bodies.extend(other.bodies);
-    copy.bodies.retain(|(dot, _)| copy.record.find(*dot).is_some());
-    copy.bodies.sort_by_key(|(dot, _)| *dot);
-    copy.bodies.dedup_by_key(|(dot, _)| *dot);
 }

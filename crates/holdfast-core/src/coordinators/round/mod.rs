@@ -3,7 +3,8 @@
 //! The writes of a key wait in a queue, and one round decides all that wait:
 //!
 //! 1. `propose.rs` asks the homes for a promise, and for what they hold.
-//! 2. `decide.rs` tests each write's condition in turn, and builds the record that results.
+//! 2. `decide.rs` tests each write's condition in turn, and builds the record that results. `versions.rs`
+//!    does that where a write concerns versions, locks or amendments.
 //! 3. `propose.rs` asks the homes to accept that record. With a majority it is chosen.
 //! 4. `commit.rs` has the homes merge the record into their own, and answers the clients.
 //!
@@ -14,6 +15,7 @@ mod commit;
 mod decide;
 mod propose;
 mod strict_read;
+mod versions;
 mod write;
 
 use alloc::boxed::Box;

@@ -20,6 +20,7 @@ use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::random::SeededRandom;
+use crate::types::version::VersionQuestion;
 use crate::wire::fault::{timed_out_write, unchanged, write_fault};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, RecordCopy, Refusal};
@@ -29,8 +30,6 @@ use crate::wire::round_message::{PrepareReply, RoundId, RoundReply, RoundRequest
 
 /// Writes that one round decides.
 const BATCH_MAX: usize = 64;
-/// A proposal that inherits this many receipts takes no new write, so that it stays small.
-const INHERITED_MAX: usize = 2 * BATCH_MAX;
 /// The longest pause after a higher ballot was met, in microseconds.
 const BACKOFF_US_MAX: u64 = 1_000_000;
 /// How long a round waits for this node's copy, in microseconds.
@@ -53,6 +52,8 @@ pub(super) struct ProposeOp {
     /// This node's copy at the prepare.
     own: RecordCopy,
     promises: Vec<PrepareReply>,
+    /// What the prepare asks about versions. It grows until a proposal is made.
+    question: Option<VersionQuestion>,
     /// One for each of `batch`, once the proposal is made.
     decisions: Vec<Option<Decision>>,
     /// When the round began, in Unix milliseconds. No record in it was read earlier (rule G2).
@@ -81,6 +82,7 @@ impl ProposeOp {
             refusal: None,
             own: RecordCopy::default(),
             promises: Vec::new(),
+            question: None,
             decisions: Vec::new(),
             content_ms: 0,
             asked_us: 0,
@@ -112,7 +114,14 @@ impl ProposeOp {
         *self.queue(step) = queue;
     }
 
+    /// Fails the writes that have waited past their deadline, or past a change of versioning (rule V4).
     fn fail_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
+        let changed_in = step.buckets().versioning_changed_in(self.place.bucket);
+        if changed_in > 0 {
+            self.fail(step, |write| {
+                (write.put.settings.version < changed_in).then_some(WriteFault::SettingsChanged)
+            });
+        }
         let (now_us, timed_out, was_outbid) = (step.now().mono_us, timed_out_write(&self.tally), self.outbid > 0);
         self.fail(step, |write| {
             (write.deadline_us <= now_us).then(|| {
@@ -200,6 +209,9 @@ impl ProposeOp {
         let (own, known) = is_loaded.then(|| self.read_own(step)).flatten().unzip();
         self.own = own.unwrap_or_default();
         self.promises.clear();
+        for write in self.batch.iter().flatten().filter(|write| write.needs_versions()) {
+            self.question.get_or_insert_default().ask(write.version);
+        }
         self.content_ms = step.now().wall_ms;
         let prepare = RoundRequest::Prepare {
             round: RoundId {
@@ -218,7 +230,8 @@ impl ProposeOp {
                 .flatten()
                 .flat_map(|write| write.closing_receipt().into_iter().chain([write.receipt]))
                 .collect(),
-            adds_data: self.batch.iter().flatten().any(|write| write.adds_data_under.is_some()),
+            adds_data: self.batch.iter().flatten().any(|write| write.adds_data),
+            versions: self.question.clone(),
         };
         self.ask_homes(step, prepare)
     }
@@ -255,11 +268,20 @@ impl ProposeOp {
         self.judge(step)
     }
 
+    /// The oldest version of the bucket's settings among the writes of this round, or 0.
+    fn oldest_settings(&self) -> u64 {
+        let writes = self.batch.iter().flatten();
+        writes.map(|write| write.put.settings.version).min().unwrap_or(0)
+    }
+
     fn send(&mut self, step: &mut CoordinatorStep<'_>) {
         let Some(ask) = &self.ask else { return };
+        let about = About {
+            settings_version: self.oldest_settings(),
+            ..About::as_of(self.content_ms)
+        };
         for home in self.tally.with(Vote::Asked) {
-            step.acceptor_mut()
-                .ask_home(home, self.id, ask, About::as_of(self.content_ms));
+            step.acceptor_mut().ask_home(home, self.id, ask, about);
         }
         self.wake_us = step.now().after_ms(RESEND_MS);
     }
@@ -296,15 +318,21 @@ impl ProposeOp {
         let (own, promises) = (core::mem::take(&mut self.own), core::mem::take(&mut self.promises));
         // A clock that is far ahead finds all promises expired. The lower reading keeps a clock that
         // has jumped during the round out of the ticks, too (rule S4).
-        let mut draft = Draft::new(step, own, promises, self.content_ms.min(step.now().wall_ms));
+        let now_ms = self.content_ms.min(step.now().wall_ms);
+        let mut draft = Draft::new(step, own, promises, self.question.take().unwrap_or_default(), now_ms);
         self.decisions.clear();
-        if draft.receipt_count() < INHERITED_MAX {
-            for write in &mut self.batch {
-                self.decisions.push(write.as_mut().map(|write| {
-                    write.is_proposed = true;
-                    draft.decide(step, write)
-                }));
+        for write in &mut self.batch {
+            if write.as_ref().is_some_and(|write| !draft.can_decide(write)) {
+                break;
             }
+            self.decisions.push(write.as_mut().map(|write| {
+                write.is_proposed = true;
+                draft.decide(step, write)
+            }));
+        }
+        self.question = draft.missing_versions();
+        if self.question.is_some() {
+            return self.prepare(step);
         }
         if step.is_planted(Planted::RefusalWithoutAccept)
             && self.decisions.iter().flatten().all(Result::is_err)
@@ -340,9 +368,15 @@ impl ProposeOp {
                 return self.pause(step, REFUSED_PAUSE_MS * 1_000);
             }
             Some(Refusal::DiskFull) if adds_data => {
-                self.fail(step, |write| write.adds_data_under.map(|_| WriteFault::DiskFull))
+                self.fail(step, |write| write.adds_data.then_some(WriteFault::DiskFull))
             }
             None | Some(Refusal::Abstains) => self.fail_unavailable(step),
+            Some(Refusal::SettingsChanged) => {
+                let oldest = self.oldest_settings();
+                self.fail(step, |write| {
+                    (write.put.settings.version <= oldest).then_some(WriteFault::SettingsChanged)
+                });
+            }
             Some(refusal) => self.fail(step, |_| Some(write_fault(refusal))),
         }
         self.next_round(step)

@@ -14,13 +14,13 @@ use crate::replica::step::Step;
 use crate::types::codec::Encoder;
 use crate::types::condition::{Unmet, WriteCondition};
 use crate::types::content::Content;
-use crate::types::ids::{NodeId, RequestId, SYSTEM_BUCKET};
+use crate::types::ids::{NodeId, RequestId, SYSTEM_BUCKET, VersionId};
 use crate::types::record::Record;
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::format::field::Field;
 use crate::wire::format::record::bytes_digest;
 use crate::wire::message::MultipartRow;
-use crate::wire::request::{ClientRequest, Put, Request, WriteFault};
+use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
 /// What a request asks of a round.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,11 +44,13 @@ pub(super) struct RoundWrite {
     pub(super) body: Bytes,
     /// The row of the upload that the write closes.
     pub(super) uploads: Vec<MultipartRow>,
-    put: Put,
+    /// The version whose record the write changes.
+    pub(super) version: VersionId,
+    pub(super) put: Put,
     /// When the client sent it, in Unix milliseconds.
     content_ms: u64,
-    /// The version of the bucket's settings, if the write stores an object there (rule B4).
-    pub(super) adds_data_under: Option<u64>,
+    /// The write stores an object, so a full disk refuses it.
+    pub(super) adds_data: bool,
     /// Homes that must have synced the commit, if that is more than a majority.
     pub(super) w: usize,
     /// Until when the answer waits for every home that is up. That leaves time for the way back.
@@ -61,9 +63,14 @@ pub(super) struct RoundWrite {
 
 impl RoundWrite {
     pub(super) fn new(step: &CoordinatorStep<'_>, incoming: IncomingPut, intent: Intent) -> Self {
+        let version = if intent == Intent::AbortUpload {
+            VersionId::NULL
+        } else {
+            incoming.version(step)
+        };
         let IncomingPut { put, request, .. } = incoming;
-        let (content, body) = content_of(&put.value);
-        let fingerprint = fingerprint(&content, put.condition.as_deref().unwrap_or(&WriteCondition::default()));
+        let (content, body) = content_of(&put);
+        let fingerprint = fingerprint(&content, &put);
         Self {
             origin: incoming.origin,
             request,
@@ -74,8 +81,8 @@ impl RoundWrite {
                 RequestId(request.0 ^ u128::from(fingerprint))
             },
             fingerprint,
-            adds_data_under: (!content.is_deletion() && put.settings.id != SYSTEM_BUCKET)
-                .then_some(put.settings.version),
+            adds_data: !content.is_deletion() && put.settings.id != SYSTEM_BUCKET,
+            version,
             content,
             body,
             uploads: incoming.multipart,
@@ -101,6 +108,17 @@ impl RoundWrite {
     /// The id of the receipt that the one request leaves which closes an upload.
     pub(super) fn closing_receipt(&self) -> Option<RequestId> {
         (!self.uploads.is_empty()).then_some(self.request)
+    }
+
+    /// Whether the round must know the key's versions in order to decide the write.
+    pub(super) const fn needs_versions(&self) -> bool {
+        self.put.settings.versioning.has_versions() || !self.version.is_null()
+    }
+
+    /// The version of the bucket's settings, if a bucket that is being deleted refuses the write (rule B5).
+    pub(super) fn shown_under(&self) -> Option<u64> {
+        let is_shown = self.put.is_shown() && self.intent != Intent::AbortUpload;
+        (is_shown && self.put.settings.id != SYSTEM_BUCKET).then_some(self.put.settings.version)
     }
 
     /// A round leaves no siblings. So a context is a condition, too: it must cover all that lives.
@@ -146,11 +164,17 @@ impl RoundWrite {
 }
 
 /// Hashes what two attempts at one write have in common. Their chunks may differ.
-fn fingerprint(content: &Content, condition: &WriteCondition) -> u64 {
+fn fingerprint(content: &Content, put: &Put) -> u64 {
     let mut bytes = Encoder::with_capacity(128);
     bytes.flag(content.is_deletion());
     bytes.u64(content.size);
     bytes.str(&content.etag);
-    condition.write(&mut bytes);
+    put.condition
+        .as_deref()
+        .unwrap_or(&WriteCondition::default())
+        .write(&mut bytes);
+    if matches!(put.value, PutValue::Removal { .. } | PutValue::Amendment(_)) {
+        put.value.write(&mut bytes);
+    }
     u128::from_be_bytes(bytes_digest(bytes.as_slice()).0) as u64
 }

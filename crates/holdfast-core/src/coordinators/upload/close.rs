@@ -13,14 +13,15 @@ use crate::replica::step::Step;
 use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
+use crate::types::place::Place;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
 use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WriteFault};
 
 impl UploadOp {
-    /// Puts the object and closes the upload in one batch.
-    pub(super) fn complete(&self, step: &mut CoordinatorStep<'_>, mut info: UploadInfo) -> Progress {
+    /// The write that completes the upload. `None`: this operation has another goal.
+    fn completion(&self, step: &CoordinatorStep<'_>, mut info: UploadInfo) -> Option<IncomingPut> {
         let Goal::Complete {
             etag,
             headers,
@@ -28,7 +29,7 @@ impl UploadOp {
             condition,
         } = &self.goal
         else {
-            return Progress::Done;
+            return None;
         };
         info.state = UploadState::Completed;
         let body = StoredBody::Chunked {
@@ -40,7 +41,21 @@ impl UploadOp {
             headers: headers.clone(),
             body,
         };
-        let incoming = self.closing(step, &info, value, condition.clone());
+        Some(self.closing(step, &info, value, condition.clone()))
+    }
+
+    /// The place of the record that the completion writes.
+    fn completed_place(&self, step: &CoordinatorStep<'_>) -> Place {
+        let completion = self.info().and_then(|info| self.completion(step, info));
+        self.place
+            .of_version(completion.map(|put| put.version(step)).unwrap_or_default())
+    }
+
+    /// Puts the object and closes the upload in one batch.
+    pub(super) fn complete(&self, step: &mut CoordinatorStep<'_>, info: UploadInfo) -> Progress {
+        let Some(incoming) = self.completion(step, info) else {
+            return Progress::Done;
+        };
         if self.was_completed && incoming.put.needs_round() {
             step.begin_round_write(incoming, Intent::RepeatCompletion);
         } else {
@@ -91,19 +106,21 @@ impl UploadOp {
     /// homes that told of the completion have one or the other.
     pub(super) fn check_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.was_completed = true;
-        ReadRepairOp::spawn(step.anti_entropy_mut(), &self.place, self.settings.n);
+        let place = self.completed_place(step);
+        ReadRepairOp::spawn(step.anti_entropy_mut(), &place, self.settings.n);
         Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us))
     }
 
     pub(super) fn recheck_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if step.anti_entropy_mut().is_being_repaired(&self.place) {
+        let place = self.completed_place(step);
+        if step.anti_entropy_mut().is_being_repaired(&place) {
             return Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us));
         }
-        if let Some(suspended) = step.await_rows(Load::row(Space::Rows, &self.place.row_key())) {
+        if let Some(suspended) = step.await_rows(Load::row(Space::Rows, &place.row_key())) {
             return suspended;
         }
         let request = RequestId(self.upload.0);
-        let own = step.rows().read_copy(&self.place);
+        let own = step.rows().read_copy(&place);
         let is_there = own.is_ok_and(|copy| copy.is_some_and(|copy| copy.record.find_request(request).is_some()));
         let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
         match self.info() {

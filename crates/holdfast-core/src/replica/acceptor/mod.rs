@@ -197,14 +197,33 @@ impl Acceptor<'_> {
     pub(super) fn note_healed(&mut self, place: &Place, healed: &Record, batch: &mut Batch) {
         let is_covered =
             |state: AcceptorState| state.is_unfinished() || state.committed_tick <= round_tick(healed.context());
-        if !self.read_state(place).is_ok_and(is_covered) {
-            self.put_lost_proposal(place, batch);
+        let (key, state) = (place.of_key(), self.read_state(&place.of_key()));
+        let names_it = |state: &AcceptorState| {
+            state
+                .receipts
+                .iter()
+                .any(|receipt| receipt.version == Some(place.version))
+        };
+        // No context shows whether a version or an amendment is behind. So this home gives up its votes, and
+        // copies those of the others (rule C6).
+        if state.as_ref().is_ok_and(names_it) {
+            batch.put(Space::Registers, key.row_key(), Bytes::new());
+            self.put_lost_proposal(&key, batch);
+        } else if place.version.is_null() && !state.is_ok_and(is_covered) {
+            self.put_lost_proposal(&key, batch);
         }
     }
 
-    /// Whether a key has taken part in a round. Nothing of its record may be forgotten then, because
-    /// an unfinished proposal somewhere could bring back what was deleted (rule C7).
-    pub(super) fn has_had_rounds(&self, place: &Place, record: &Record) -> bool {
+    /// Whether an unfinished proposal somewhere could bring back what this record has deleted, so that nothing
+    /// of it may be forgotten. For the null version that is so once the key has taken part in a round (rule C7).
+    /// Another version is only in the proposals that name it, and each home answers for its own (rule V10).
+    pub(super) fn may_bring_back(&self, place: &Place, record: &Record) -> bool {
+        if !place.version.is_null() {
+            let names_it = |proposal: Proposal| proposal.copies().any(|copy| copy.record.version() == place.version);
+            let proposal = self.unfinished_proposal(&place.of_key());
+            return proposal.map_or(true, |proposal| proposal.is_some_and(names_it))
+                && !self.is_planted(Planted::RemovalCollectedBesideProposal);
+        }
         let has_state = || self.io().storage.get(Space::Registers, &place.row_key()) != Ok(None);
         (round_tick(record.context()) > Tick(0) || has_state()) && !self.is_planted(Planted::TombstoneBesideRegister)
     }
@@ -228,9 +247,10 @@ impl Acceptor<'_> {
     }
 
     pub(crate) fn unfinished_round(&self, place: &Place) -> Option<AwaitedRound> {
-        let ballots = self.state.unfinished.get(place)?.ballots;
+        let place = place.of_key();
+        let ballots = self.state.unfinished.get(&place)?.ballots;
         Some(AwaitedRound {
-            place: place.clone(),
+            place,
             ballot: ballots.map(|(accepted, _)| accepted),
         })
     }

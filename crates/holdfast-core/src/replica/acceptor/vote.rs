@@ -9,6 +9,8 @@ use alloc::boxed::Box;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::acceptor::receipts::receipt_key;
 use crate::replica::acceptor::rejoin::RejoinOp;
+use crate::replica::rows::held::Held;
+use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
@@ -16,6 +18,7 @@ use crate::types::paxos::round_tick;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
 use crate::types::storage::{Batch, Space, WriteSeq};
+use crate::types::version::VersionQuestion;
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
@@ -24,12 +27,28 @@ use crate::wire::round_message::{PrepareReply, Proposal, RoundId, RoundReply, Ro
 /// A reply, and the batch that must be synced before it leaves.
 type Voted = Result<(RoundReply, WriteSeq), Refusal>;
 
+/// How a home reads the versions that a round asks for. A proposal may need any of their bodies.
+fn versions_read(round: &RoundId, question: &VersionQuestion) -> VersionsRead {
+    VersionsRead {
+        held: Held::AsHome,
+        place: round.place.clone(),
+        question: question.clone(),
+        bodies: WantedBodies::All,
+        known: None,
+        shows_null: false,
+    }
+}
+
 impl RoundRequest {
     /// What a home reads in order to answer.
     pub(in crate::replica) fn load(&self) -> Load {
         match self {
             Self::Prepare {
-                round, known, requests, ..
+                round,
+                known,
+                requests,
+                versions,
+                ..
             } => {
                 let rows = KeyRows {
                     bodies: WantedBodies::All,
@@ -40,6 +59,7 @@ impl RoundRequest {
                 requests
                     .iter()
                     .map(receipt)
+                    .chain(versions.iter().map(|question| versions_read(round, question).load()))
                     .fold(Load::key(&round.place, rows), Load::and)
             }
             Self::Accept(round, _) => Load::row(Space::Registers, &round.place.row_key()),
@@ -48,7 +68,12 @@ impl RoundRequest {
                     change: KeyChange::Any,
                     ..KeyRows::ROUNDS
                 };
-                Load::key(&round.place, rows).and(Load::multipart(&proposal.uploads))
+                let places = proposal
+                    .copies()
+                    .map(|copy| round.place.of_version(copy.record.version()));
+                let index = Load::index_for_changes(Held::AsHome, &round.place, proposal.versions.len());
+                let records = places.map(|place| Load::key(&place, rows));
+                records.fold(index, Load::and).and(Load::multipart(&proposal.uploads))
             }
             Self::Copy(cursor) => cursor.load(),
         }
@@ -81,8 +106,15 @@ impl Acceptor<'_> {
             _ if self.disk().abstains() && !self.is_planted(Planted::VoteWithoutRegisters) => Err(Refusal::Abstains),
             RoundRequest::Prepare { adds_data: true, .. } if self.io().storage.is_full() => Err(Refusal::DiskFull),
             RoundRequest::Prepare {
-                round, known, requests, ..
-            } => self.promise(round, *known, requests),
+                round,
+                known,
+                requests,
+                versions,
+                ..
+            } => self
+                .buckets()
+                .refuse_if_versioning_changed(round.place.bucket, settings_version)
+                .and_then(|()| self.promise(round, *known, requests, versions.as_ref())),
             RoundRequest::Accept(round, proposal) => self.accept(round, proposal),
             RoundRequest::Copy(cursor) => self
                 .read_page(from, cursor)
@@ -117,14 +149,20 @@ impl Acceptor<'_> {
             return Err(Refusal::NotHome);
         }
         let has_object = round.place.bucket != SYSTEM_BUCKET
-            && proposal.is_some_and(|proposal| proposal.copy.record.visible().is_some());
+            && proposal.is_some_and(|proposal| proposal.copies().any(|copy| copy.record.visible().is_some()));
         if self.io().storage.refuses_deletions() || has_object && self.io().storage.is_exhausted() {
             return Err(Refusal::DiskFull);
         }
         Ok(())
     }
 
-    fn promise(&mut self, round: &RoundId, known: Option<Digest>, requests: &[RequestId]) -> Voted {
+    fn promise(
+        &mut self,
+        round: &RoundId,
+        known: Option<Digest>,
+        requests: &[RequestId],
+        versions: Option<&VersionQuestion>,
+    ) -> Voted {
         self.refuse_round(round, None)?;
         let place = &round.place;
         let mut held = self.read_state_copy(place)?;
@@ -148,6 +186,8 @@ impl Acceptor<'_> {
             }),
         };
         let receipts = self.read_receipts(place, requests)?;
+        let shown = versions.map(|question| self.rows.show_versions(&versions_read(round, question)));
+        let versions = shown.transpose()?.flatten().map(|shown| (self.now().wall_ms, shown));
 
         (held.state.n, held.state.promised) = (round.n, round.ballot);
         let mut batch = Batch::default();
@@ -163,6 +203,7 @@ impl Acceptor<'_> {
                 acceptor: held,
                 record,
                 receipts,
+                versions,
             })),
             seq,
         ))
@@ -190,6 +231,15 @@ impl Acceptor<'_> {
         self.refuse_round(round, Some(proposal))?;
         if self.disk().trust().is_condemned() {
             return Err(Refusal::Abstains);
+        }
+        // Each version changes the index, and so needs a batch of its own. The acceptor state comes last, so
+        // it never tells of a commit that a power cut has left incomplete.
+        for copy in &proposal.versions {
+            let place = round.place.of_version(copy.record.version());
+            if let Err(refusal) = self.rows.merge_copy(&place, copy, Batch::default()) {
+                self.io_mut().follow_ups.read_repairs.push(place);
+                return Err(refusal);
+            }
         }
         let (place, mut batch) = (&round.place, Batch::default());
         let mut state = self.read_state(place);

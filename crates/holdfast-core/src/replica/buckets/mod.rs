@@ -85,6 +85,22 @@ impl Buckets<'_> {
         }
     }
 
+    /// Refuses a client's write whose settings are from before the last change of the bucket's versioning. It
+    /// could destroy the null version, or lack its retention (rule V4). Version 0 marks a repair.
+    pub(crate) fn refuse_if_versioning_changed(&self, id: BucketId, settings_version: u64) -> Result<(), Refusal> {
+        if (1..self.versioning_changed_in(id)).contains(&settings_version) {
+            return Err(Refusal::SettingsChanged);
+        }
+        Ok(())
+    }
+
+    /// The version of a bucket's settings in which its versioning last changed, or 0.
+    pub(crate) fn versioning_changed_in(&self, id: BucketId) -> u64 {
+        let bucket = self.registry().bucket_by_id(id);
+        let bucket = bucket.filter(|_| !self.is_planted(Planted::StaleSettingsAccepted));
+        bucket.map_or(0, |bucket| bucket.versions.changed_in)
+    }
+
     /// The place of a chunk's owner, if its bucket is known. Only the bucket says how its keys are
     /// spread.
     pub(crate) fn place_of(&self, owner: &ObjectKey) -> Option<Place> {

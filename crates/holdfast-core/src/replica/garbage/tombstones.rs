@@ -33,18 +33,25 @@ impl Garbage<'_> {
     /// they are few, and bucket ids are derived from how often a name was deleted. If this node
     /// does not know the bucket, the other homes note the tombstone.
     pub(in crate::replica) fn note_tombstones(&mut self, place: &Place, after: &Record, batch: &mut Batch) {
-        if place.bucket == SYSTEM_BUCKET || round_tick(after.context()) > Tick(0) {
+        let is_null = place.version.is_null();
+        if place.bucket == SYSTEM_BUCKET || is_null && round_tick(after.context()) > Tick(0) {
             return;
         }
-        if after.is_tombstone() {
+        if self.is_collectable(after) {
             self.file_tombstone(place, TOMBSTONE, &[], batch);
-        } else if self.knows_many_lives(after)
+        } else if is_null
+            && self.knows_many_lives(after)
             && !self
                 .lives_over(place, after, self.buckets().n_of(place.bucket))
                 .is_empty()
         {
             self.file_tombstone(place, MANY_LIVES, &[], batch);
         }
+    }
+
+    /// Whether a record only says what is gone. A marker says more: it hides the version below (rule V10).
+    pub(in crate::replica) fn is_collectable(&self, record: &Record) -> bool {
+        record.is_tombstone() || self.is_planted(Planted::MarkerCollected) && record.visible().is_none()
     }
 
     fn file_tombstone(&mut self, place: &Place, kind: u8, what: &[u8], batch: &mut Batch) {

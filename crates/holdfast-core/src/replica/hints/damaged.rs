@@ -10,6 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::replica::hints::{Hints, Role};
+use crate::replica::rows::held::Held;
 use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
@@ -90,6 +91,8 @@ impl Hints<'_> {
                 true
             },
         );
+        // An index that cannot be corrected now names a version that the homes have, too.
+        let _ = self.rows().remove_from_index(Held::AsStandIn, place, &mut batch);
         batch.remove(Space::Hints, prefix);
         self.disk_mut().write(batch, Tick(0));
         self.recount();

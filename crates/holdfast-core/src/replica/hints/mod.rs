@@ -20,6 +20,8 @@ use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::{HandoverStage, Layouts};
 use crate::replica::rows::Rows;
 use crate::replica::rows::copies::{LocalCopy, Merged, change_bodies, wanted_siblings};
+use crate::replica::rows::held::Held;
+use crate::replica::rows::versions::IndexChange;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
@@ -45,11 +47,11 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The keyspace for a record's body rows. A stand-in keeps them apart from those that it holds as a home.
-    pub(crate) const fn body_space(&self) -> Space {
+    /// A stand-in keeps its rows apart from those that it holds as a home.
+    pub(crate) const fn held(&self) -> Held {
         match self {
-            Self::Home => Space::Bodies,
-            Self::StandIn(_) => Space::HintBodies,
+            Self::Home => Held::AsHome,
+            Self::StandIn(_) => Held::AsStandIn,
         }
     }
 }
@@ -141,7 +143,7 @@ impl Hints<'_> {
         wanted: WantedBodies,
     ) -> Result<Vec<(Dot, Bytes)>, ReadError> {
         self.rows()
-            .read_bodies_in(role.body_space(), place, wanted_siblings(record, wanted))
+            .read_bodies_in(role.held().bodies(), place, wanted_siblings(record, wanted))
     }
 
     /// The keys of up to `count_max` hints for a home, from a key on, and where to continue if there are
@@ -199,6 +201,9 @@ impl Hints<'_> {
 
     /// Merges a copy into this node's hint for a key, and owes it to these homes from then on.
     pub(crate) fn merge(&mut self, place: &Place, theirs: &RecordCopy, owes: &[NodeId]) -> Result<Merged, Refusal> {
+        if theirs.record.version() != place.version {
+            return Err(Refusal::Malformed);
+        }
         let before = self.read(place);
         if before == Err(ReadError::Corrupt) {
             self.state.damaged.note(Space::Hints, &place.row_key());
@@ -239,6 +244,14 @@ impl Hints<'_> {
             bodies,
             &mut batch,
         )?;
+        let change = IndexChange {
+            held: Held::AsStandIn,
+            place,
+            after: (!after.owed.is_empty()).then_some(&after.record),
+            bodies,
+        };
+        self.rows()
+            .index_version(change, Ok(before.map(|hint| &hint.record)), &mut batch)?;
         self.rows_mut().note_replaced(place, record_before, &after.record);
         if after.owed.is_empty() {
             batch.remove(Space::Hints, place.row_key());

@@ -6,13 +6,15 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::replica::rows::Rows;
+use crate::replica::rows::held::Held;
 use crate::replica::rows::replaced_writes::ReplacedWrite;
+use crate::replica::rows::versions::IndexChange;
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Content};
 use crate::types::context::Context;
 use crate::types::event::{ClusterEvent, SIBLINGS_MANY};
 use crate::types::fingerprint::{Digest, KeyRange};
-use crate::types::ids::{Dot, SYSTEM_BUCKET};
+use crate::types::ids::{Dot, RequestId, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -92,9 +94,20 @@ impl Rows<'_> {
     /// A copy that was made by a merge has no life yet. Its life begins with this node's first own
     /// write of the key (rule D2).
     pub(crate) fn merge_copy(&mut self, place: &Place, theirs: &RecordCopy, extra: Batch) -> Result<Merged, Refusal> {
+        if theirs.record.version() != place.version {
+            return Err(Refusal::Malformed);
+        }
         let before = self.read_copy(place)?;
         let mut after = before.clone().unwrap_or_default();
-        let changed = after.record.merge(&theirs.record) || before.is_none();
+        let changed = !self.is_merge_left_out(&after.record, &theirs.record) && after.record.merge(&theirs.record)
+            || before.is_none();
+        let is_overruled = self.is_planted(Planted::RemovalBeatsLock)
+            && after.record.is_locked_version()
+            && theirs.record.is_tombstone();
+        if is_overruled {
+            after.record = theirs.record.clone();
+        }
+        let changed = changed || is_overruled;
         if self.is_planted(Planted::SiblingDropped)
             && let Some(newest) = after.record.newest().cloned()
         {
@@ -114,6 +127,21 @@ impl Rows<'_> {
         })
     }
 
+    /// Whether a planted fault keeps a copy from being merged.
+    fn is_merge_left_out(&self, own: &Record, theirs: &Record) -> bool {
+        let is_covered = || own.context().includes(theirs.context());
+        let is_amended = || {
+            theirs
+                .newest()
+                .is_some_and(|sibling| sibling.content.revision.number > 0)
+        };
+        // By contexts, a later attempt at the put covers a removal that came in between, and the reverse.
+        let is_removal =
+            || !own.version().is_null() && theirs.is_tombstone() && !theirs.context().includes(own.context());
+        self.is_planted(Planted::AmendmentLostInMerge) && is_covered() && is_amended()
+            || self.is_planted(Planted::VersionsMergedByContext) && is_removal()
+    }
+
     /// Replaces this node's copy. `bodies` must hold the body rows of new siblings; those of
     /// dropped siblings are removed.
     pub(in crate::replica) fn write_copy(
@@ -122,11 +150,30 @@ impl Rows<'_> {
         before: Option<&Record>,
         after: &LocalCopy,
         bodies: &[(Dot, Bytes)],
+        batch: Batch,
+    ) -> Result<WriteSeq, Refusal> {
+        self.write_over(place, Ok(before), after, bodies, batch)
+    }
+
+    /// [`Self::write_copy`] in the place of a record that may be unreadable.
+    fn write_over(
+        &mut self,
+        place: &Place,
+        replaced: Result<Option<&Record>, ReadError>,
+        after: &LocalCopy,
+        bodies: &[(Dot, Bytes)],
         mut batch: Batch,
     ) -> Result<WriteSeq, Refusal> {
         let empty = Record::new();
-        let before = before.unwrap_or(&empty);
+        let before = replaced.ok().flatten().unwrap_or(&empty);
         change_bodies(Space::Bodies, place, before, &after.record, bodies, &mut batch)?;
+        let change = IndexChange {
+            held: Held::AsHome,
+            place,
+            after: Some(&after.record),
+            bodies,
+        };
+        self.index_version(change, replaced, &mut batch)?;
         self.garbage
             .note_dropped_siblings(place, before, &after.record, &mut batch);
         self.garbage.note_tombstones(place, &after.record, &mut batch);
@@ -158,6 +205,7 @@ impl Rows<'_> {
         batch: &mut Batch,
     ) -> Result<(), ReadError> {
         let empty = Record::new();
+        self.remove_from_index(Held::AsHome, place, batch)?;
         for key in self.other_bodies(place, &empty) {
             batch.remove(Space::Bodies, key);
         }
@@ -185,9 +233,15 @@ impl Rows<'_> {
     pub(in crate::replica) fn note_replaced(&mut self, place: &Place, before: &Record, after: &Record) {
         let siblings = before.siblings().iter();
         for sibling in siblings.filter(|sibling| after.find_request(sibling.request).is_none()) {
-            let write = ReplacedWrite::new(place, sibling.dot, &sibling.content);
-            self.state.replaced_writes.insert(sibling.request, write);
+            self.remember_write(place, sibling.request, sibling.dot, &sibling.content);
         }
+    }
+
+    /// Remembers a client write that must not be written again.
+    pub(crate) fn remember_write(&mut self, place: &Place, request: RequestId, dot: Dot, content: &Content) {
+        self.state
+            .replaced_writes
+            .insert(request, ReplacedWrite::new(place, dot, content));
     }
 
     /// The keys of the records in a range, up to the first damaged row.
@@ -285,7 +339,7 @@ impl Rows<'_> {
         if after.record.siblings().len() <= 1 {
             self.count_siblings(place, &after.record, &mut batch);
         }
-        let written = self.write_copy(place, None, &after, &copy.bodies, batch);
+        let written = self.write_over(place, Err(ReadError::Corrupt), &after, &copy.bodies, batch);
         if written.is_err() {
             let counted = (place.partition, place.bucket);
             self.state.counts.remove(&counted);

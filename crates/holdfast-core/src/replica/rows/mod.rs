@@ -3,15 +3,18 @@
 //!
 //! `copies.rs` reads and merges records, `multipart.rs` uploads, and `shard_walk.rs` lists keys.
 //! `counts.rs` and `sibling_counts.rs` count objects and bytes. `moved.rs` serves changes of the layout,
-//! and `replaced_writes.rs` recognises late retries.
+//! and `replaced_writes.rs` recognises late retries. `versions` has the index of versions.
 
 pub(crate) mod copies;
 pub(crate) mod counts;
+pub(crate) mod held;
 pub(crate) mod moved;
 pub(crate) mod multipart;
 pub(crate) mod replaced_writes;
+pub(crate) mod shard_range;
 pub(crate) mod shard_walk;
 mod sibling_counts;
+pub(crate) mod versions;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

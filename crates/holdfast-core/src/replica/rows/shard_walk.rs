@@ -1,58 +1,31 @@
 //! Lists one index shard on this node's disk (rule Q4): every row of a range, or with a delimiter
 //! the first live row of each group. Seeks past the rest of a group.
 
-use alloc::string::{String, ToString};
-use alloc::vec;
+use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::ops::Range as ByteRange;
 
 use crate::replica::rows::Rows;
+use crate::replica::rows::held::Held;
+use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text, group_of};
+use crate::replica::rows::versions;
+use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::Step;
-use crate::types::codec::DecodeError;
 use crate::types::fingerprint::Digest;
-use crate::types::place::{Place, SHARD_PREFIX_BYTES, after_prefix, escaped, seek_key};
-use crate::types::storage::{Space, Visit};
+use crate::types::ids::VersionId;
+use crate::types::place::{Place, SHARD_PREFIX_BYTES, escaped, seek_key};
+use crate::types::storage::Visit;
 use crate::wire::format::encoded::{EncodedRecord, RecordSummary};
-use crate::wire::format::hint::row_in_hint;
-use crate::wire::format::record::record_in_row;
 use crate::wire::load::{Load, RowLoader};
-use crate::wire::message::{Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd};
-
-/// Bytes of rows of one shard in one answer, so that the answers of many shards fit a message.
-const WALK_BYTES_MAX: usize = 256 * 1024;
+use crate::wire::message::{Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
+use crate::wire::request::WantedBodies;
 
 /// The rows that a walk found, and their digest.
 pub(crate) struct Walked {
     pub(crate) rows: Vec<(String, EncodedRecord)>,
     pub(crate) end: WalkEnd,
     pub(crate) digest: Digest,
-}
-
-/// The group of a key: up to and including the first delimiter after the prefix.
-pub(crate) fn group_of<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
-    if delimiter.is_empty() {
-        return None;
-    }
-    let rest = key.strip_prefix(prefix)?;
-    let at = rest.find(delimiter)?;
-    Some(&key[..prefix.len() + at + delimiter.len()])
-}
-
-/// The lowest string above all that begin with `prefix`, if there is one. UTF-8 sorts by code
-/// points, so the last character is raised, or dropped if it is the highest.
-pub(crate) fn after_text(prefix: &str) -> Option<String> {
-    let mut text = prefix.to_string();
-    while let Some(last) = text.pop() {
-        let next = match last {
-            char::MAX => continue,
-            '\u{d7ff}' => '\u{e000}',
-            other => char::from_u32(u32::from(other) + 1).unwrap_or(char::MAX),
-        };
-        text.push(next);
-        return Some(text);
-    }
-    None
 }
 
 /// Computes the digest of a walk, over the escaped key and the encoded record of each row, as on
@@ -126,79 +99,20 @@ pub(crate) fn rows_digest(rows: &[(String, EncodedRecord)]) -> Digest {
     digester.finish().0
 }
 
-/// The limits of a walk, as row keys.
-struct Range {
-    from: Vec<u8>,
-    to: Vec<u8>,
-}
-
-impl Range {
-    /// From the cursor to the end of the prefix, or up to and including the end of another copy's
-    /// walk.
-    fn of(walk: &ShardWalk, cursor: &ShardCursor, until: Option<&WalkEnd>) -> Self {
-        let shard_key = |text: &str| seek_key(cursor.partition, walk.bucket, cursor.shard, text);
-        let first = if cursor.from > walk.prefix {
-            &cursor.from
-        } else {
-            &walk.prefix
-        };
-        let whole = after_prefix(shard_key(&walk.prefix));
-        let to = match until {
-            Some(WalkEnd::Cut(last)) => after_prefix([shard_key(last), vec![0, 0]].concat()).min(whole),
-            Some(WalkEnd::Exhausted) | None => whole,
-        };
-        // A listing may begin behind its prefix. That gives an empty range, not a reversed one.
-        let from = shard_key(first).min(to.clone());
-        Self { from, to }
-    }
-}
-
-/// Whether this node walks its copies, as a home, or its hints, as a stand-in.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Held {
-    AsHome,
-    AsStandIn,
-}
-
-impl Held {
-    fn here(step: &Rows<'_>, walk: &ShardWalk, cursor: &ShardCursor) -> Self {
-        let n = step.buckets().copies_of(walk.bucket);
-        if step.layout().is_home(step.me(), cursor.partition, n) {
-            Self::AsHome
-        } else {
-            Self::AsStandIn
-        }
-    }
-
-    const fn space(self) -> Space {
-        match self {
-            Self::AsHome => Space::Rows,
-            Self::AsStandIn => Space::Hints,
-        }
-    }
-
-    fn row(self, value: &[u8]) -> Result<&[u8], DecodeError> {
-        match self {
-            Self::AsHome => Ok(value),
-            Self::AsStandIn => row_in_hint(value),
-        }
-    }
-}
-
 /// Loads the rows that [`Rows::serve_walk`] visits: as far as another copy's walk came, or else as far
 /// as the walk's limits allow. It goes a little further, because keys may be deleted meanwhile.
 fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &ShardCursor) {
     let until = cursor.known.as_ref().map(|(end, _)| end);
-    let Range { from, to } = Range::of(walk, cursor, until);
+    let WalkRange { from, to } = WalkRange::of(walk, cursor, until);
     let is_compared = until.is_some() && walk.delimiter.is_empty();
     let (mut rows, mut live, mut bytes) = (0, 0, 0);
-    loader.scan(held.space(), &from, &to, &mut |row_key, row| {
+    loader.scan(held.records(), &from, &to, &mut |row_key, row| {
         let is_full = until.is_none() && live > walk.live_max || !is_compared && bytes >= WALK_BYTES_MAX;
         if rows >= walk.rows_max || is_full {
             return Visit::Stop;
         }
         (rows, bytes) = (rows + 1, bytes + row_key.len() + row.len());
-        let summary = || held.row(row).and_then(record_in_row).and_then(RecordSummary::in_record);
+        let summary = || held.record_in(row).and_then(RecordSummary::in_record);
         if is_compared || !summary().is_ok_and(|seen| seen.is_visible()) {
             return Visit::Next;
         }
@@ -216,22 +130,52 @@ fn after_live_key(walk: &ShardWalk, cursor: &ShardCursor, key: &str) -> Visit {
     }
 }
 
+/// The reads that answer the questions of a cursor.
+fn questions(held: Held, walk: &ShardWalk, cursor: &ShardCursor) -> impl Iterator<Item = VersionsRead> {
+    cursor.questions.iter().map(move |(key, question)| VersionsRead {
+        held,
+        place: Place {
+            partition: cursor.partition,
+            bucket: walk.bucket,
+            shard: cursor.shard,
+            key: key.clone(),
+            version: VersionId::NULL,
+        },
+        question: question.clone(),
+        bodies: WantedBodies::None,
+        known: None,
+        shows_null: true,
+    })
+}
+
 impl Rows<'_> {
     /// What the walks of these shards read.
     pub(crate) fn load_for_walks(&self, walk: &ShardWalk, cursors: &[ShardCursor]) -> Load {
         let shards = cursors
             .iter()
-            .map(|cursor| (Held::here(self, walk, cursor), cursor.clone()));
+            .map(|cursor| (self.held_as(cursor.partition, walk.bucket), cursor.clone()));
         let (walk, shards): (_, Vec<_>) = (walk.clone(), shards.collect());
         Load::scan(move |loader| {
             for (held, cursor) in &shards {
-                load_walk(loader, *held, &walk, cursor);
+                if !cursor.questions.is_empty() {
+                    questions(*held, &walk, cursor).for_each(|read| read.load().run(loader));
+                } else if walk.kind == WalkKind::Records {
+                    load_walk(loader, *held, &walk, cursor);
+                } else {
+                    versions::walk::load_walk(loader, *held, &walk, cursor);
+                }
             }
         })
     }
 
     /// Answers a member's question about one shard.
-    pub(crate) fn serve_walk(&self, walk: &ShardWalk, cursor: &ShardCursor) -> Result<ShardRows, Refusal> {
+    pub(crate) fn serve_walk(&mut self, walk: &ShardWalk, cursor: &ShardCursor) -> Result<ShardRows, Refusal> {
+        if !cursor.questions.is_empty() {
+            self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
+            let reads = questions(self.held_as(cursor.partition, walk.bucket), walk, cursor);
+            let shown = reads.map(|read| Ok(self.show_versions(&read)?.unwrap_or_default()));
+            return shown.collect::<Result<_, _>>().map(ShardRows::Versions);
+        }
         let Some((end, known)) = &cursor.known else {
             let walked = self.walk_rows(walk, cursor, None)?;
             return Ok(ShardRows::Rows {
@@ -239,7 +183,10 @@ impl Rows<'_> {
                 end: walked.end,
             });
         };
-        if walk.delimiter.is_empty() && self.walk_digest(walk, cursor, end)? == Some(*known) {
+        if walk.kind == WalkKind::Records
+            && walk.delimiter.is_empty()
+            && self.walk_digest(walk, cursor, end)? == Some(*known)
+        {
             return Ok(ShardRows::Same);
         }
         let walked = self.walk_rows(walk, cursor, Some(end))?;
@@ -257,23 +204,25 @@ impl Rows<'_> {
     /// may lack millions.
     fn walk_digest(&self, walk: &ShardWalk, cursor: &ShardCursor, until: &WalkEnd) -> Result<Option<Digest>, Refusal> {
         self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
-        let Range { from, to } = Range::of(walk, cursor, Some(until));
-        let held = Held::here(self, walk, cursor);
+        let WalkRange { from, to } = WalkRange::of(walk, cursor, Some(until));
+        let held = self.held_as(cursor.partition, walk.bucket);
         let (mut digester, mut damaged, mut rows) = (Digester::new(), false, 0);
-        self.io().storage.scan(held.space(), &from, &to, &mut |row_key, row| {
-            let record = held.row(row).and_then(record_in_row);
-            let (Some(key), Ok(record)) = (row_key.get(SHARD_PREFIX_BYTES..), record) else {
-                damaged = true;
-                return Visit::Stop;
-            };
-            if rows == walk.rows_max {
+        self.io()
+            .storage
+            .scan(held.records(), &from, &to, &mut |row_key, row| {
+                let record = held.record_in(row);
+                let (Some(key), Ok(record)) = (row_key.get(SHARD_PREFIX_BYTES..), record) else {
+                    damaged = true;
+                    return Visit::Stop;
+                };
+                if rows == walk.rows_max {
+                    rows += 1;
+                    return Visit::Stop;
+                }
                 rows += 1;
-                return Visit::Stop;
-            }
-            rows += 1;
-            digester.add(key, record);
-            Visit::Next
-        })?;
+                digester.add(key, record);
+                Visit::Next
+            })?;
         if damaged {
             return Err(Refusal::Damaged);
         }
@@ -282,45 +231,52 @@ impl Rows<'_> {
 
     /// Walks a shard from its cursor: as far as the walk's limits allow, or exactly up to `until`.
     pub(crate) fn walk_rows(
-        &self,
+        &mut self,
         walk: &ShardWalk,
         cursor: &ShardCursor,
         until: Option<&WalkEnd>,
     ) -> Result<Walked, Refusal> {
         self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
-        let Range { from, to } = Range::of(walk, cursor, until);
+        if walk.kind != WalkKind::Records {
+            let (rows, end) = self.walk_versions(walk, cursor, until)?;
+            let digest = rows_digest(&rows);
+            return Ok(Walked { rows, end, digest });
+        }
+        let WalkRange { from, to } = WalkRange::of(walk, cursor, until);
         let mut rows: Vec<(String, ByteRange<usize>, RecordSummary)> = Vec::new();
         let (mut live, mut bytes, mut damaged) = (0u32, 0usize, false);
         let mut end = until.cloned().unwrap_or(WalkEnd::Exhausted);
         let mut digester = Digester::keeping();
-        let held = Held::here(self, walk, cursor);
-        self.io().storage.scan(held.space(), &from, &to, &mut |row_key, row| {
-            let wanted_all = until.is_some();
-            let full = rows.len() >= walk.rows_max as usize || bytes >= WALK_BYTES_MAX;
-            if full || (!wanted_all && live >= walk.live_max) {
-                end = rows
-                    .last()
-                    .map_or(WalkEnd::Exhausted, |(key, ..)| WalkEnd::Cut(key.clone()));
-                return Visit::Stop;
-            }
-            let record = held.row(row).and_then(record_in_row);
-            let read = record.and_then(|record| RecordSummary::in_record(record).map(|seen| (record, seen)));
-            let (Some((place, _)), Ok((record, seen))) = (Place::parse(row_key), read) else {
-                damaged = true;
-                return Visit::Stop;
-            };
-            let record = digester.add(&row_key[SHARD_PREFIX_BYTES..], record);
-            bytes += row_key.len() + row.len();
-            let is_live = seen.is_visible();
-            let next = if is_live {
-                after_live_key(walk, cursor, &place.key)
-            } else {
-                Visit::Next
-            };
-            rows.push((place.key, record, seen));
-            live += u32::from(is_live);
-            next
-        })?;
+        let held = self.held_as(cursor.partition, walk.bucket);
+        self.io()
+            .storage
+            .scan(held.records(), &from, &to, &mut |row_key, row| {
+                let wanted_all = until.is_some();
+                let full = rows.len() >= walk.rows_max as usize || bytes >= WALK_BYTES_MAX;
+                if full || (!wanted_all && live >= walk.live_max) {
+                    end = rows
+                        .last()
+                        .map_or(WalkEnd::Exhausted, |(key, ..)| WalkEnd::Cut(key.clone()));
+                    return Visit::Stop;
+                }
+                let record = held.record_in(row);
+                let read = record.and_then(|record| RecordSummary::in_record(record).map(|seen| (record, seen)));
+                let (Some((place, _)), Ok((record, seen))) = (Place::parse(row_key), read) else {
+                    damaged = true;
+                    return Visit::Stop;
+                };
+                let record = digester.add(&row_key[SHARD_PREFIX_BYTES..], record);
+                bytes += row_key.len() + row.len();
+                let is_live = seen.is_visible();
+                let next = if is_live {
+                    after_live_key(walk, cursor, &place.key)
+                } else {
+                    Visit::Next
+                };
+                rows.push((place.key, record, seen));
+                live += u32::from(is_live);
+                next
+            })?;
         if damaged {
             return Err(Refusal::Damaged);
         }
@@ -333,32 +289,5 @@ impl Rows<'_> {
             end,
             digest,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::{prop_assert, proptest};
-
-    use super::*;
-
-    #[test]
-    fn groups_end_with_the_first_delimiter_after_the_prefix() {
-        assert_eq!(group_of("a/b/c", "", "/"), Some("a/"));
-        assert_eq!(group_of("a/b/c", "a/", "/"), Some("a/b/"));
-        assert_eq!(group_of("a/b", "a/", "/"), None);
-        assert_eq!(group_of("a//b", "a/", "/"), Some("a//"));
-        assert_eq!(group_of("a/b", "", ""), None);
-    }
-
-    proptest! {
-        #[test]
-        fn after_text_is_above_all_that_begin_so(prefix in ".{0,6}", rest in ".{0,6}") {
-            let extended = alloc::format!("{prefix}{rest}");
-            match after_text(&prefix) {
-                Some(after) => prop_assert!(extended < after && prefix < after),
-                None => prop_assert!(prefix.chars().all(|c| c == char::MAX)),
-            }
-        }
     }
 }

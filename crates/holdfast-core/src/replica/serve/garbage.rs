@@ -40,12 +40,12 @@ pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
                 change: KeyChange::OneValue,
                 ..KeyRows::ROUNDS
             };
-            let of_place = |place: &Place| {
+            let of_key = |(place, parts): (Place, Vec<PartId>)| {
                 let uploads = [Space::Uploads, Space::Parts].map(|space| Load::prefix(space, &place.row_key()));
-                uploads.into_iter().fold(Load::key(place, rows), Load::and)
+                let load = uploads.into_iter().fold(Load::key(&place, rows), Load::and);
+                load.and(Load::part_names(place, parts))
             };
-            let places: BTreeSet<&Place> = parts.iter().map(|(place, _)| place).collect();
-            places.into_iter().map(of_place).collect()
+            by_key(parts).into_iter().map(of_key).collect()
         }
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
@@ -109,16 +109,24 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
     })
 }
 
-/// Which of these parts are named by this node's siblings and open uploads.
-fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
-    let mut by_place: BTreeMap<&Place, Vec<PartId>> = BTreeMap::new();
+/// A part may be named by any version of its key, whichever has left it behind (rule V5).
+fn by_key(parts: &[(Place, PartId)]) -> BTreeMap<Place, Vec<PartId>> {
+    let mut by_key: BTreeMap<Place, Vec<PartId>> = BTreeMap::new();
     for (place, part) in parts {
-        by_place.entry(place).or_default().push(*part);
+        by_key.entry(place.of_key()).or_default().push(*part);
     }
+    by_key
+}
+
+/// Which of these parts are named by this node's siblings, versions and open uploads.
+fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
     let mut named = Vec::new();
-    for (place, asked) in by_place {
-        match parts_named(step, place) {
-            Ok(names) => named.extend(asked.into_iter().filter(|part| names.contains(part))),
+    for (place, asked) in by_key(parts) {
+        match parts_named(step, &place) {
+            Ok(mut names) => {
+                names.extend(step.rows().named_by_versions(&place, &asked));
+                named.extend(asked.into_iter().filter(|part| names.contains(part)));
+            }
             // A row that cannot be read may name them.
             Err(_) => named.extend(asked),
         }
@@ -152,9 +160,12 @@ fn parts_of_siblings(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<PartId
 
 /// A round may still finish an accepted proposal, also after the commit deadline of its body.
 fn parts_of_proposal(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<PartId>, ReadError> {
-    let copy = step.acceptor().unfinished_proposal(place)?.unwrap_or_default().copy;
+    let proposal = step.acceptor().unfinished_proposal(place)?.unwrap_or_default();
+    let bodies = proposal
+        .copies()
+        .flat_map(|copy| copy.bodies.iter().map(move |(dot, row)| (copy, dot, row)));
     let mut parts = Vec::new();
-    for (dot, row) in &copy.bodies {
+    for (copy, dot, row) in bodies {
         if copy
             .record
             .find(*dot)

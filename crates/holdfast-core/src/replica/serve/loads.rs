@@ -2,12 +2,16 @@
 
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::serve::garbage::load_for_gc_request;
 use crate::replica::serve::layout::load_for_layout_request;
 use crate::replica::step::Step;
+use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
+use crate::types::place::Place;
 use crate::types::record::Record;
 use crate::types::storage::Space;
+use crate::types::version::VersionQuestion;
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::Message;
 use crate::wire::request::{Request, WantedBodies};
@@ -17,8 +21,16 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
     match message {
         Message::Write(write) => {
             let rows = KeyRows::change(change_by(step, &write.copy.record));
-            Load::key(&write.place, rows).and(Load::multipart(&write.multipart))
+            let load = Load::key(&write.place, rows).and(Load::multipart(&write.multipart));
+            load.and(Load::for_current(&write.place, write.becomes_current))
         }
+        Message::Read {
+            place,
+            known,
+            bodies,
+            versions: Some(question),
+            ..
+        } => versions_read(step, place, question, *known, *bodies).load(),
         Message::Read {
             place,
             known: Some(digest),
@@ -51,6 +63,24 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
         Message::Round { ask, .. } => ask.load(),
         Message::Layout { ask, .. } => load_for_layout_request(step, from, ask),
         _ => Load::NONE,
+    }
+}
+
+/// How this node answers a get that looks for the current version.
+pub(super) fn versions_read(
+    step: &ReplicaStep<'_>,
+    place: &Place,
+    question: &VersionQuestion,
+    known: Option<Digest>,
+    bodies: WantedBodies,
+) -> VersionsRead {
+    VersionsRead {
+        held: step.rows().held_as(place.partition, place.bucket),
+        place: place.clone(),
+        question: question.clone(),
+        bodies,
+        known,
+        shows_null: true,
     }
 }
 

@@ -14,6 +14,7 @@ use crate::replica::hints::Role;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::serve::garbage::serve_gc_request;
 use crate::replica::serve::layout::serve_layout;
+use crate::replica::serve::loads::versions_read;
 use crate::replica::serve::write::{serve_write, serve_write_multipart};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
@@ -37,19 +38,27 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
             known,
             bodies,
             to_merge,
+            versions,
         } => {
             let may_speak = if to_merge {
                 step.disk().refuse_if_unconfirmed()
             } else {
                 step.disk().refuse_if_abstaining(place.partition, place.bucket)
             };
-            let result = may_speak.and_then(|()| serve_read(step, &place, known, bodies));
+            let result = may_speak.and_then(|()| match versions {
+                Some(question) => {
+                    let read = versions_read(step, &place, &question, known, bodies);
+                    let shown = step.rows_mut().show_versions(&read)?;
+                    Ok(shown.map_or(ReadResult::Same, ReadResult::Versions))
+                }
+                None => serve_read(step, &place, known, bodies),
+            });
             step.reply(from, Message::ReadReply { op, result });
         }
         Message::List { op, walk, shards } => {
             let result = shards
                 .iter()
-                .map(|cursor| step.rows().serve_walk(&walk, cursor))
+                .map(|cursor| step.rows_mut().serve_walk(&walk, cursor))
                 .collect();
             step.reply(from, Message::ListReply { op, result });
         }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use crate::replica::garbage::garbage_key;
 use crate::replica::garbage::tombstones::{CLOSED_UPLOAD, MANY_LIVES, TOMBSTONE};
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::held::Held;
 use crate::replica::rows::multipart::is_closed;
 use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
@@ -59,6 +60,7 @@ impl Tombstone {
         let load = self.load().and(Load::row(Space::Dead, &self.note_key()));
         match self.over {
             TombstoneKind::Upload(upload) => load.and(Load::prefix(Space::Parts, &self.place.upload_key(upload))),
+            TombstoneKind::Record if !self.place.version.is_null() => load.and(Load::index(&self.place)),
             TombstoneKind::Record | TombstoneKind::Lives(_) => load,
         }
     }
@@ -121,9 +123,9 @@ fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -
             let is_over = match over {
                 TombstoneKind::Lives(_) if step.is_planted(Planted::PresentLifeForgotten) => true,
                 TombstoneKind::Lives(lives) => !copy.record.is_tombstone() && !goes_on(lives),
-                _ => copy.record.is_tombstone(),
+                _ => step.garbage().is_collectable(&copy.record),
             };
-            (is_over && !step.acceptor().has_had_rounds(place, &copy.record), digest)
+            (is_over && !step.acceptor().may_bring_back(place, &copy.record), digest)
         })
     };
     Ok(match found {
@@ -187,6 +189,10 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
         let known = step.io().storage.get(Space::Dead, &filed).ok().flatten();
         let body = known.and_then(|row| decode_garbage(row).ok());
         step.garbage_mut().remove_note(filed, body.as_ref(), &mut batch);
+        // The next erasure may change the same row of the index, and must see this one.
+        if !place.version.is_null() {
+            step.disk_mut().write_changes(core::mem::take(&mut batch));
+        }
     }
     Ok(step.disk_mut().write_changes(batch))
 }
@@ -196,7 +202,7 @@ fn erase_record(step: &mut ReplicaStep<'_>, place: &Place, batch: &mut Batch) ->
     let Ok(Some((copy, _))) = step.rows().read_copy_and_digest(place) else {
         return false;
     };
-    if !is_past(step, &copy.record) {
+    if !is_past(step, &copy.record) || step.rows().remove_from_index(Held::AsHome, place, batch).is_err() {
         return false;
     }
     batch.remove(Space::Rows, place.row_key());

@@ -6,6 +6,7 @@
 use crate::replica::disk::clock::TICK_AHEAD_MAX_MS;
 use crate::replica::hints::Role;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::held::Held;
 use crate::replica::rows::multipart::closes_upload;
 use crate::replica::step::Step;
 use crate::types::context::Context;
@@ -77,7 +78,10 @@ fn merge_write(
     refuse_future_ticks(step, from, place, &copy.record)?;
     if *purpose == WritePurpose::Commit {
         refuse_late_commit(step, copy)?;
-        if copy.record.visible().is_some() {
+        step.buckets()
+            .refuse_if_versioning_changed(place.bucket, settings_version)?;
+        refuse_removal_of_locked(step, place, &role, &copy.record)?;
+        if copy.record.shown().is_some() {
             // A release without rounds could not read this refusal.
             step.buckets()
                 .refuse_if_bucket_closed(place.bucket, settings_version)
@@ -85,6 +89,13 @@ fn merge_write(
         }
     }
     refuse_if_full(step, copy, *purpose)?;
+    let held = role.held();
+    let highest = write
+        .becomes_current
+        .then(|| step.rows_mut().highest_dot_or_repair(held, place));
+    let highest = highest
+        .transpose()?
+        .filter(|highest| *highest > own_context.highest_dot());
     let merged = match role {
         Role::Home => {
             let mut batch = Batch::default();
@@ -93,8 +104,10 @@ fn merge_write(
         }
         Role::StandIn(owes) => step.hints_mut().merge(place, copy, &owes)?,
     };
+    let may_rise = !merged.before.as_ref().is_some_and(Record::has_final_rank);
     let before = merged
         .before
+        .filter(|_| place.version.is_null())
         .filter(|before| *purpose == WritePurpose::Commit && must_be_shown(before, own_context))
         .filter(|before| !step.is_planted(Planted::MergedAttemptNotShown) || before.holds_beyond(own_context))
         .filter(|before| {
@@ -116,9 +129,29 @@ fn merge_write(
             context: merged.context,
             beyond,
             stands_for: stands_for.len() as u8,
+            higher: highest.filter(|_| may_rise).map(|highest| highest.tick),
         },
         merged.seq,
     ))
+}
+
+/// A plain removal would lose against a locked version in the merge, so it must not be confirmed (rule V8).
+pub(crate) fn refuse_removal_of_locked(
+    step: &ReplicaStep<'_>,
+    place: &Place,
+    role: &Role,
+    written: &Record,
+) -> Result<(), Refusal> {
+    if place.version.is_null() || !written.is_tombstone() || step.is_planted(Planted::RemovalBeatsLock) {
+        return Ok(());
+    }
+    let mut merged = step.hints().read_held(place, role)?.unwrap_or_default().record;
+    merged.merge(written);
+    if merged.is_locked_version() {
+        Err(Refusal::Locked)
+    } else {
+        Ok(())
+    }
 }
 
 /// Refuses a client's write, but no deletion, once the reserve of free space is reached.
@@ -187,7 +220,9 @@ pub(crate) fn refuse_future_ticks(
     }
     let as_home = step.rows().read_copy(place)?.map(|copy| copy.record.tick_max());
     let as_stand_in = step.hints().read(place)?.map(|hint| hint.record.tick_max());
-    if as_home.max(as_stand_in).unwrap_or_default() > limit {
+    let of_key = |held| step.rows().highest_dot(held, place).ok().map(|dot| dot.tick);
+    let of_versions = (!place.version.is_null()).then(|| of_key(Held::AsHome).max(of_key(Held::AsStandIn)));
+    if as_home.max(as_stand_in).max(of_versions.flatten()).unwrap_or_default() > limit {
         Ok(())
     } else {
         Err(Refusal::ClockRefused)

@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::content::{BodyForm, Content, SiblingKind};
+use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
 use crate::wire::format::field::{Field, read_all};
 use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
 
@@ -21,13 +21,38 @@ const ROOM_NAMES: [&str; 4] = [
     "encryption",
 ];
 
+/// Stands before the kind if a revision follows. Programs below format level 5 refuse it as a kind.
+const REVISED: u8 = 0x80;
+
+fn read_revision(from: &mut Decoder<'_>) -> Result<Revision, DecodeError> {
+    if !from.takes(REVISED) {
+        return Ok(Revision::default());
+    }
+    let revision = Revision {
+        number: from.varint_u32("number of a revision")?,
+        headers: from.u8()?,
+        is_found: from.flag("found by a condition")?,
+    };
+    let is_canonical = revision != Revision::default();
+    is_canonical
+        .then_some(revision)
+        .ok_or(DecodeError::NotCanonical { what: "revision" })
+}
+
 impl Field for Content {
     const BYTES_MIN: usize = 1 + 4 + 1 + 1 + 1 + 1 + 1;
 
     fn write(&self, to: &mut Encoder) {
+        if self.revision != Revision::default() {
+            to.u8(REVISED);
+            to.varint(self.revision.number.into());
+            to.u8(self.revision.headers);
+            to.flag(self.revision.is_found);
+        }
         to.u8(match self.kind {
             SiblingKind::Value => 0,
             SiblingKind::Deleted => 1,
+            SiblingKind::Marker => 2,
         });
         to.raw(&ROOM);
         to.varint(self.size);
@@ -50,6 +75,7 @@ impl Field for Content {
                 .map(|(name, value)| (name.to_string(), value.to_string()))
                 .collect(),
             body: view.body,
+            revision: view.revision,
         })
     }
 }
@@ -61,15 +87,18 @@ pub struct ContentView<'a> {
     pub size: u64,
     pub etag: &'a str,
     pub body: BodyForm,
+    pub revision: Revision,
     headers: Decoder<'a>,
     headers_count: usize,
 }
 
 impl<'a> ContentView<'a> {
     pub(super) fn read(from: &mut Decoder<'a>) -> Result<Self, DecodeError> {
+        let revision = read_revision(from)?;
         let kind = match from.u8()? {
             0 => SiblingKind::Value,
             1 => SiblingKind::Deleted,
+            2 => SiblingKind::Marker,
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "kind of version",
@@ -98,6 +127,7 @@ impl<'a> ContentView<'a> {
             size,
             etag,
             body: Field::read(from)?,
+            revision,
             headers,
             headers_count,
         })

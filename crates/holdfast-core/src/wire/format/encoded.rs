@@ -10,12 +10,15 @@
 use bytes::Bytes;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::content::{Content, SiblingKind};
-use crate::types::ids::{Dot, RequestId};
+use crate::types::content::{SiblingKind, modified_ms};
+use crate::types::ids::{Dot, VersionId};
 use crate::types::record::Record;
+use crate::types::version::VersionRank;
 use crate::wire::format::content::ContentView;
 use crate::wire::format::field::Field;
-use crate::wire::format::record::{NOT_SORTED, decode_record, encode_record, read_format, read_value};
+use crate::wire::format::record::{
+    NOT_SORTED, decode_record, encode_record, read_sibling_count, read_value, read_version_id,
+};
 
 /// A record in its canonical encoding.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,10 +28,12 @@ pub struct EncodedRecord {
 }
 
 /// What was noted of a record when it was checked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RecordSummary {
-    /// Where the visible sibling begins, in bytes before the end of the record. 0: there is none.
-    visible_from_end: usize,
+    /// Where the newest sibling begins, in bytes before the end of the record, if it is a value or a
+    /// marker. Otherwise 0.
+    shown_from_end: usize,
+    is_visible: bool,
 }
 
 impl RecordSummary {
@@ -41,15 +46,23 @@ impl RecordSummary {
     }
 
     pub(crate) const fn is_visible(self) -> bool {
-        self.visible_from_end > 0
+        self.is_visible
     }
 }
 
-/// The sibling that a plain client sees.
+/// The newest sibling of a record.
 #[derive(Clone, Debug)]
 pub struct SiblingView<'a> {
     pub dot: Dot,
     pub content: ContentView<'a>,
+}
+
+impl SiblingView<'_> {
+    /// Last-Modified, in Unix milliseconds.
+    #[must_use]
+    pub fn modified_ms(&self) -> u64 {
+        modified_ms(self.dot, self.content.kind, self.content.headers())
+    }
 }
 
 impl EncodedRecord {
@@ -60,7 +73,7 @@ impl EncodedRecord {
         debug_assert!(seen.is_ok(), "what is written can be read");
         Self {
             bytes,
-            seen: seen.unwrap_or(RecordSummary { visible_from_end: 0 }),
+            seen: seen.unwrap_or_default(),
         }
     }
 
@@ -80,6 +93,11 @@ impl EncodedRecord {
     }
 
     #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        self.bytes.clone()
+    }
+
+    #[must_use]
     pub fn decode(&self) -> Record {
         let record = decode_record(&self.bytes);
         debug_assert!(record.is_ok(), "checked when it was made");
@@ -95,11 +113,30 @@ impl EncodedRecord {
     /// Like [`Record::visible`].
     #[must_use]
     pub fn visible(&self) -> Option<SiblingView<'_>> {
-        if !self.is_visible() {
-            return None;
-        }
-        let from = self.bytes.len().checked_sub(self.seen.visible_from_end)?;
-        let mut reader = Decoder::over_slice(&self.bytes[from..]);
+        self.is_visible().then(|| self.shown())?
+    }
+
+    #[must_use]
+    pub fn version(&self) -> VersionId {
+        read_version_id(&mut Decoder::over_slice(&self.bytes)).unwrap_or_default()
+    }
+
+    /// Like [`Record::rank`].
+    #[must_use]
+    pub fn rank(&self) -> Option<VersionRank> {
+        let (dot, version) = (Dot::read(&mut self.at_shown()?).ok()?, self.version());
+        Some(VersionRank { dot, version })
+    }
+
+    fn at_shown(&self) -> Option<Decoder<'_>> {
+        let from = self.bytes.len().checked_sub(self.seen.shown_from_end)?;
+        (self.seen.shown_from_end > 0).then(|| Decoder::over_slice(&self.bytes[from..]))
+    }
+
+    /// Like [`Record::shown`].
+    #[must_use]
+    pub fn shown(&self) -> Option<SiblingView<'_>> {
+        let mut reader = self.at_shown()?;
         let dot = Dot::read(&mut reader).ok()?;
         let content = read_value(&mut reader).ok()?;
         Some(SiblingView { dot, content })
@@ -108,10 +145,10 @@ impl EncodedRecord {
 
 /// Checks a record like the decoder, in the same order, and keeps nothing of it.
 fn skim(from: &mut Decoder<'_>) -> Result<RecordSummary, DecodeError> {
-    read_format(from)?;
+    let version = read_version_id(from)?;
     let context = ContextView::read(from)?;
-    let count = from.count(Dot::BYTES_MIN + RequestId::BYTES_MIN + Content::BYTES_MIN)?;
-    let (mut last, mut visible_from_end) = (None, None);
+    let count = read_sibling_count(from, version)?;
+    let (mut last, mut shown_from_end, mut is_visible) = (None, None, false);
     for _ in 0..count {
         let from_end = from.remaining();
         let dot = Dot::read(from)?;
@@ -120,11 +157,13 @@ fn skim(from: &mut Decoder<'_>) -> Result<RecordSummary, DecodeError> {
         }
         last = Some(dot);
         let content = read_value(from)?;
-        visible_from_end = (content.kind == SiblingKind::Value).then_some(from_end);
+        shown_from_end = (content.kind != SiblingKind::Deleted).then_some(from_end);
+        is_visible = content.kind == SiblingKind::Value;
     }
     let after = from.remaining();
     Ok(RecordSummary {
-        visible_from_end: visible_from_end.map_or(0, |from_end| from_end - after),
+        shown_from_end: shown_from_end.map_or(0, |from_end| from_end - after),
+        is_visible,
     })
 }
 

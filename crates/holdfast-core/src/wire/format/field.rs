@@ -10,6 +10,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::context::Context;
 use crate::types::ids::{
     ActorId, BucketId, ChunkId, ClusterId, Dot, NodeId, PartId, Partition, Position, RequestId, Tick, UploadId,
+    VersionId,
 };
 
 /// A value with one encoding, whatever message or row it stands in.
@@ -48,6 +49,7 @@ fixed! {
     RequestId: u128, 16;
     PartId: u128, 16;
     UploadId: u128, 16;
+    VersionId: u128, 16;
     Partition: u16, 2;
 }
 
@@ -239,5 +241,34 @@ impl<T: Field> Field for Box<T> {
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         T::read(from).map(Self::new)
+    }
+}
+
+/// Announces a field that a later format level has added before a value, none of which begins with this byte.
+/// Without the field, the value has the bytes that earlier programs know.
+const ADDED: u8 = 0xff;
+
+pub(crate) fn write_added<T: Field>(to: &mut Encoder, added: Option<&T>) {
+    if let Some(added) = added {
+        to.u8(ADDED);
+        added.write(to);
+    }
+}
+
+/// Reads what [`write_added`] wrote.
+pub(crate) fn read_added<T: Field>(from: &mut Decoder<'_>) -> Result<Option<T>, DecodeError> {
+    from.takes(ADDED).then(|| T::read(from)).transpose()
+}
+
+/// Like [`write_added`], for a field whose default is left out.
+pub(crate) fn write_unless_default<T: Field + Default + PartialEq>(to: &mut Encoder, added: &T) {
+    write_added(to, Some(added).filter(|added| **added != T::default()));
+}
+
+/// Reads what [`write_unless_default`] wrote.
+pub(crate) fn read_or_default<T: Field + Default + PartialEq>(from: &mut Decoder<'_>) -> Result<T, DecodeError> {
+    match read_added(from)? {
+        Some(added) if added == T::default() => Err(DecodeError::NotCanonical { what: "added field" }),
+        added => Ok(added.unwrap_or_default()),
     }
 }

@@ -23,3 +23,4 @@ pub mod record;
 pub mod round;
 pub mod rows;
 pub mod swim;
+pub mod versions;

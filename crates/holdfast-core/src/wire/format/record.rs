@@ -17,13 +17,16 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
-use crate::types::ids::{Dot, Life, RequestId};
+use crate::types::ids::{Dot, Life, RequestId, VersionId};
 use crate::types::record::{Record, Sibling};
 use crate::wire::format::content::ContentView;
 use crate::wire::format::field::Field;
 
-/// First byte of every record.
+/// First byte of the record of a null version.
 pub const RECORD_VERSION: u8 = 1;
+
+/// First byte of the record of any other version. Its id follows.
+const RECORD_WITH_ID: u8 = 2;
 
 /// First byte of every row of `Space::Rows`.
 pub const ROW_VERSION: u8 = 1;
@@ -120,20 +123,30 @@ pub(crate) fn capacity_of(record: &Record) -> usize {
         let text: usize = headers.iter().map(|(name, value)| name.len() + value.len() + 4).sum();
         128 + sibling.content.etag.len() + text
     });
-    16 + record.context().len() * Dot::BYTES_MIN + siblings.sum::<usize>()
+    32 + record.context().len() * Dot::BYTES_MIN + siblings.sum::<usize>()
 }
 
 /// The error for siblings that are not sorted or not covered.
 pub(crate) const NOT_SORTED: DecodeError = DecodeError::NotCanonical { what: "record" };
 
-pub(crate) fn read_format(from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+/// Reads what stands before the context.
+pub(crate) fn read_version_id(from: &mut Decoder<'_>) -> Result<VersionId, DecodeError> {
     match from.u8()? {
-        RECORD_VERSION => Ok(()),
+        RECORD_VERSION => Ok(VersionId::NULL),
+        RECORD_WITH_ID => Some(VersionId::read(from)?)
+            .filter(|id| !id.is_null())
+            .ok_or(NOT_SORTED),
         version => Err(DecodeError::UnknownVersion {
             what: "record",
             version,
         }),
     }
+}
+
+/// Reads the number of siblings. A version with an id has exactly one.
+pub(crate) fn read_sibling_count(from: &mut Decoder<'_>, version: VersionId) -> Result<usize, DecodeError> {
+    let count = from.count(Dot::BYTES_MIN + RequestId::BYTES_MIN + Content::BYTES_MIN)?;
+    (version.is_null() || count == 1).then_some(count).ok_or(NOT_SORTED)
 }
 
 /// Reads what follows the dot of a sibling: the request, which only the coordinator uses, and the
@@ -147,7 +160,12 @@ impl Field for Record {
     const BYTES_MIN: usize = 1 + Context::BYTES_MIN + 1;
 
     fn write(&self, to: &mut Encoder) {
-        to.u8(RECORD_VERSION);
+        if self.version().is_null() {
+            to.u8(RECORD_VERSION);
+        } else {
+            to.u8(RECORD_WITH_ID);
+            self.version().write(to);
+        }
         self.context().write(to);
         to.count(self.siblings().len());
         for sibling in self.siblings() {
@@ -158,9 +176,9 @@ impl Field for Record {
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        read_format(from)?;
+        let version = read_version_id(from)?;
         let context = Context::read(from)?;
-        let count = from.count(Dot::BYTES_MIN + RequestId::BYTES_MIN + Content::BYTES_MIN)?;
+        let count = read_sibling_count(from, version)?;
         let mut siblings: Vec<Sibling> = Vec::with_capacity(count);
         for _ in 0..count {
             let dot = Dot::read(from)?;
@@ -174,6 +192,6 @@ impl Field for Record {
                 content: Field::read(from)?,
             });
         }
-        Ok(Self::from_sorted(context, siblings))
+        Ok(Self::from_sorted(version, context, siblings))
     }
 }

@@ -1,10 +1,11 @@
-//! Conditions, acceptor states, receipts and the messages of rounds as bytes. All are of format level 2.
+//! Conditions, acceptor states, receipts and the messages of rounds as bytes. They are of format level 2, and
+//! what they say of versions is of level 5.
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::condition::{Etags, Unmet, WriteCondition};
 use crate::types::paxos::{AcceptorState, Ballot, Receipt};
 use crate::wire::format::field::in_order;
-use crate::wire::format::field::{Field, read_all};
+use crate::wire::format::field::{Field, read_added, read_all, read_or_default, write_added, write_unless_default};
 use crate::wire::format::limit::ETAG_BYTES_MAX;
 use crate::wire::round_message::{
     AcceptorCopy, AcceptorCursor, AcceptorPage, PrepareReply, Proposal, RoundId, RoundReply, RoundRequest,
@@ -23,15 +24,71 @@ pub struct ReceiptRow {
 in_order! {
     WriteCondition, 5: if_match, if_none_match, size, modified_s, shows_siblings;
     Ballot, 16: number, run;
-    Receipt, 25: request, fingerprint, outcome;
     ReceiptRow, 41: receipt, run, stored_us;
     AcceptorState, 58: n, promised, accepted, committed, committed_tick, receipts;
-    Proposal, 6: copy, receipts, uploads;
     AcceptorCopy, 59: state, unfinished;
     RoundId, 30: place, n, ballot;
-    PrepareReply, 61: acceptor, record, receipts;
     AcceptorCursor, 3: only, is_at_receipts, from;
     AcceptorPage, 3: states, receipts, next;
+}
+
+impl Field for Receipt {
+    const BYTES_MIN: usize = 25;
+
+    fn write(&self, to: &mut Encoder) {
+        (self.request, self.fingerprint).write(to);
+        write_added(to, self.version.as_ref());
+        self.outcome.write(to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            request: Field::read(from)?,
+            fingerprint: Field::read(from)?,
+            version: read_added(from)?,
+            outcome: Field::read(from)?,
+        })
+    }
+}
+
+impl Field for Proposal {
+    const BYTES_MIN: usize = 6;
+
+    fn write(&self, to: &mut Encoder) {
+        write_unless_default(to, &self.versions);
+        self.copy.write(to);
+        self.receipts.write(to);
+        self.uploads.write(to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            versions: read_or_default(from)?,
+            copy: Field::read(from)?,
+            receipts: Field::read(from)?,
+            uploads: Field::read(from)?,
+        })
+    }
+}
+
+impl Field for PrepareReply {
+    const BYTES_MIN: usize = 61;
+
+    fn write(&self, to: &mut Encoder) {
+        self.acceptor.write(to);
+        write_added(to, self.versions.as_ref());
+        self.record.write(to);
+        self.receipts.write(to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            acceptor: Field::read(from)?,
+            versions: read_added(from)?,
+            record: Field::read(from)?,
+            receipts: Field::read(from)?,
+        })
+    }
 }
 
 impl Field for Etags {
@@ -64,6 +121,7 @@ impl<T: Field> Field for Result<T, Unmet> {
             }
             Err(Unmet::NoObject) => to.u8(1),
             Err(Unmet::OtherObject) => to.u8(2),
+            Err(Unmet::Locked) => to.u8(3),
         }
     }
 
@@ -72,6 +130,7 @@ impl<T: Field> Field for Result<T, Unmet> {
             0 => T::read(from).map(Ok),
             1 => Ok(Err(Unmet::NoObject)),
             2 => Ok(Err(Unmet::OtherObject)),
+            3 => Ok(Err(Unmet::Locked)),
             tag => Err(DecodeError::BadTag { what: "outcome", tag }),
         }
     }
@@ -87,11 +146,13 @@ impl Field for RoundRequest {
                 known,
                 requests,
                 adds_data,
+                versions,
             } => {
                 to.u8(0);
                 round.write(to);
                 known.write(to);
                 requests.write(to);
+                write_added(to, versions.as_ref());
                 adds_data.write(to);
             }
             Self::Accept(round, proposal) => {
@@ -117,6 +178,7 @@ impl Field for RoundRequest {
                 round: Field::read(from)?,
                 known: Field::read(from)?,
                 requests: Field::read(from)?,
+                versions: read_added(from)?,
                 adds_data: Field::read(from)?,
             }),
             1 => Ok(Self::Accept(Field::read(from)?, Field::read(from)?)),

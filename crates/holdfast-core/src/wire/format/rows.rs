@@ -10,7 +10,8 @@ use bytes::Bytes;
 
 use crate::registry::{RegistryEntry, StoredSetting};
 use crate::types::bucket::{
-    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict, KeyState,
+    Versioning,
 };
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
@@ -84,28 +85,7 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(160 + extensions.len());
     writer.u8(SIDE_VERSION);
     match entry {
-        RegistryEntry::Bucket(bucket) if bucket.access != BucketAccess::default() => {
-            let (ownership, has_features) = (&bucket.access.ownership, bucket.access.features != 0);
-            let has_ownership = *ownership != BucketOwnership::default() || has_features;
-            writer.u8(if has_features {
-                7
-            } else if has_ownership {
-                5
-            } else {
-                2
-            });
-            write_bucket(&mut writer, bucket);
-            bucket.access.policy.write(&mut writer);
-            bucket.access.public_access_block.write(&mut writer);
-            if has_ownership {
-                ownership.user.write(&mut writer);
-                ownership.of_objects.write(&mut writer);
-                ownership.acl.write(&mut writer);
-            }
-            if has_features {
-                writer.u8(bucket.access.features);
-            }
-        }
+        RegistryEntry::Bucket(bucket) => write_bucket_entry(&mut writer, bucket),
         RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
             writer.u8(6);
             write_access_key(&mut writer, key);
@@ -120,10 +100,6 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
             writer.u8(3);
             write_access_key(&mut writer, key);
             policy.write(&mut writer);
-        }
-        RegistryEntry::Bucket(bucket) => {
-            writer.u8(0);
-            write_bucket(&mut writer, bucket);
         }
         RegistryEntry::Key(key) => {
             writer.u8(1);
@@ -149,35 +125,8 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
     let mut reader = Decoder::over_slice(bytes.as_ref());
     read_version(&mut reader, "registry entry")?;
     let entry = match reader.u8()? {
-        0 => RegistryEntry::Bucket(read_bucket(&mut reader)?),
+        kind @ (0 | 2 | 5 | 7 | 8) => RegistryEntry::Bucket(read_bucket_entry(&mut reader, kind)?),
         1 => RegistryEntry::Key(read_access_key(&mut reader)?),
-        kind @ (2 | 5 | 7) => {
-            let bucket = read_bucket(&mut reader)?;
-            let mut access = BucketAccess {
-                policy: Field::read(&mut reader)?,
-                public_access_block: Field::read(&mut reader)?,
-                ..BucketAccess::default()
-            };
-            if kind != 2 {
-                access.ownership = BucketOwnership {
-                    user: Field::read(&mut reader)?,
-                    of_objects: Field::read(&mut reader)?,
-                    acl: Field::read(&mut reader)?,
-                };
-            }
-            if kind == 7 {
-                access.features = reader.u8()?;
-            }
-            if access == BucketAccess::default()
-                || (kind == 7 && access.features == 0)
-                || (kind == 5 && access.ownership == BucketOwnership::default())
-            {
-                return Err(DecodeError::NotCanonical {
-                    what: "access to a bucket",
-                });
-            }
-            RegistryEntry::Bucket(Bucket { access, ..bucket })
-        }
         3 => {
             let key = read_access_key(&mut reader)?;
             RegistryEntry::Key(AccessKey {
@@ -398,14 +347,15 @@ impl Field for BucketSettings {
         to.varint(self.version);
         to.varint(u64::from(self.shards));
         to.raw(&[self.n, self.r, self.w]);
-        to.u8(if self.strict { 2 } else { self.sloppy.into() });
+        let quorum: u8 = if self.strict { 2 } else { self.sloppy.into() };
+        to.u8((self.versioning as u8) << 2 | quorum);
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let (id, version) = (Field::read(from)?, from.varint()?);
         let shards = from.varint_u16("number of index shards")?;
         let [n, r, w, tag] = from.array()?;
-        if tag > 2 {
+        if tag & 3 > 2 || tag >> 2 > 3 {
             return Err(DecodeError::BadTag {
                 what: "kind of quorum",
                 tag,
@@ -418,10 +368,79 @@ impl Field for BucketSettings {
             n,
             r,
             w,
-            sloppy: tag == 1,
-            strict: tag == 2,
+            sloppy: tag & 3 == 1,
+            strict: tag & 3 == 2,
+            versioning: match tag >> 2 {
+                0 => Versioning::Off,
+                1 => Versioning::Enabled,
+                2 => Versioning::Suspended,
+                _ => Versioning::Locked,
+            },
         })
     }
+}
+
+/// The lowest kind of entry that has room for all that a bucket uses. A program refuses a kind that it does
+/// not know, and so never serves a bucket whose rules it would ignore.
+fn kind_of(bucket: &Bucket) -> u8 {
+    let access = &bucket.access;
+    if bucket.needs_versions_level() {
+        8
+    } else if access.features != 0 {
+        7
+    } else if access.ownership != BucketOwnership::default() {
+        5
+    } else if *access != BucketAccess::default() {
+        2
+    } else {
+        0
+    }
+}
+
+fn write_bucket_entry(to: &mut Encoder, bucket: &Bucket) {
+    let (kind, access) = (kind_of(bucket), &bucket.access);
+    to.u8(kind);
+    write_bucket(to, bucket);
+    if kind >= 2 {
+        access.policy.write(to);
+        access.public_access_block.write(to);
+    }
+    if kind >= 5 {
+        access.ownership.user.write(to);
+        access.ownership.of_objects.write(to);
+        access.ownership.acl.write(to);
+    }
+    if kind >= 7 {
+        to.u8(access.features);
+    }
+    if kind >= 8 {
+        bucket.versions.write(to);
+    }
+}
+
+fn read_bucket_entry(from: &mut Decoder<'_>, kind: u8) -> Result<Bucket, DecodeError> {
+    let mut bucket = read_bucket(from)?;
+    if kind >= 2 {
+        bucket.access.policy = Field::read(from)?;
+        bucket.access.public_access_block = Field::read(from)?;
+    }
+    if kind >= 5 {
+        bucket.access.ownership = BucketOwnership {
+            user: Field::read(from)?,
+            of_objects: Field::read(from)?,
+            acl: Field::read(from)?,
+        };
+    }
+    if kind >= 7 {
+        bucket.access.features = from.u8()?;
+    }
+    if kind >= 8 {
+        bucket.versions = Field::read(from)?;
+    }
+    let what = "access to a bucket";
+    (kind_of(&bucket) == kind)
+        .then_some(bucket)
+        .ok_or(DecodeError::NotCanonical { what })
 }
 
 fn write_bucket(to: &mut Encoder, bucket: &Bucket) {
@@ -470,6 +489,7 @@ fn read_bucket(from: &mut Decoder<'_>) -> Result<Bucket, DecodeError> {
         },
         deletions: from.varint_u32("number of deletions")?,
         access: BucketAccess::default(),
+        versions: BucketVersions::default(),
     })
 }
 

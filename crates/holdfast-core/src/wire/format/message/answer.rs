@@ -2,9 +2,9 @@
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::context::Context;
-use crate::types::ids::{Dot, NodeId};
+use crate::types::ids::{Dot, NodeId, VersionId};
 use crate::types::record::Record;
-use crate::wire::format::field::Field;
+use crate::wire::format::field::{Field, read_or_default, write_unless_default};
 use crate::wire::format::limit::{ETAG_BYTES_MAX, OBJECT_KEY_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::format::message::{Payload, replica};
 use crate::wire::format::record;
@@ -14,6 +14,7 @@ use crate::wire::request::{Answer, GetOutcome, ListOutcome, PageEntry, PutOutcom
 pub fn write_answer(to: &mut Encoder, answer: &Answer) {
     match answer {
         Answer::Put(outcome) => {
+            write_unless_default(to, &outcome.version);
             to.u8(0);
             outcome.write(to);
         }
@@ -59,8 +60,13 @@ pub fn write_answer(to: &mut Encoder, answer: &Answer) {
 }
 
 pub fn read_answer(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Answer, DecodeError> {
+    let version: VersionId = read_or_default(from)?;
     Ok(match from.u8()? {
-        0 => Answer::Put(Field::read(from)?),
+        0 => Answer::Put(PutOutcome {
+            version,
+            ..Field::read(from)?
+        }),
+        tag if !version.is_null() => return Err(DecodeError::BadTag { what: "answer", tag }),
         1 => Answer::Got(Field::read(from)?),
         2 => Answer::Page(Field::read(from)?),
         3 => Answer::ChunkWritten,
@@ -116,6 +122,8 @@ impl Field for PutOutcome {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             dot: Field::read(from)?,
+            // It stands before the tag of the answer.
+            version: VersionId::NULL,
             context: Field::read(from)?,
             etag: from.str("etag", ETAG_BYTES_MAX)?,
             siblings: from.varint_u32("number of siblings")?,

@@ -37,6 +37,8 @@ pub fn read_refusable<T>(
         12 => Refusal::Abstains,
         13 => Refusal::BucketDeleting,
         14 => Refusal::BucketDeleted,
+        15 => Refusal::SettingsChanged,
+        16 => Refusal::Locked,
         tag => return Err(DecodeError::BadTag { what: "refusal", tag }),
     }))
 }
@@ -57,6 +59,8 @@ const fn number_of(refusal: Refusal) -> u8 {
         Refusal::Abstains => 12,
         Refusal::BucketDeleting => 13,
         Refusal::BucketDeleted => 14,
+        Refusal::SettingsChanged => 15,
+        Refusal::Locked => 16,
     }
 }
 
@@ -116,6 +120,8 @@ impl Field for WriteFault {
             Self::NeedsUpgrade => to.u8(13),
             Self::BucketDeleting => to.u8(14),
             Self::BucketDeleted => to.u8(15),
+            Self::SettingsChanged => to.u8(16),
+            Self::Unmet(Unmet::Locked) => to.u8(17),
         }
     }
 
@@ -144,6 +150,8 @@ impl Field for WriteFault {
             13 => Self::NeedsUpgrade,
             14 => Self::BucketDeleting,
             15 => Self::BucketDeleted,
+            16 => Self::SettingsChanged,
+            17 => Self::Unmet(Unmet::Locked),
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "fault of a write",

@@ -17,6 +17,7 @@ pub(crate) mod answer;
 pub(crate) mod fault;
 pub(crate) mod find;
 pub(crate) mod gc;
+mod header;
 pub(crate) mod multipart;
 pub(crate) mod replica;
 pub(crate) mod request;
@@ -27,9 +28,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::wire::format::field::{Field, read_all, write_list};
+use crate::wire::format::field::{Field, read_added, read_all, write_added, write_list};
 use crate::wire::format::limit::{PAYLOAD_BYTES_MAX, ROW_KEY_BYTES_MAX};
-use crate::wire::message::{Envelope, Message, MessageHeader};
+use crate::wire::format::message::header::{HEADER_BYTES, read_header, write_header};
+use crate::wire::message::{Envelope, Message, WalkKind};
 use crate::wire::request::{Answer, Request};
 
 /// First byte of every head. Later format levels only add tags, so it stays 1.
@@ -37,8 +39,6 @@ pub const FORMAT_LEVEL: u8 = 1;
 
 /// Level, header and tag.
 pub const HEAD_BYTES_MIN: usize = 1 + HEADER_BYTES + 1;
-
-const HEADER_BYTES: usize = 16 + 4 + 8 + 8 + 16 + 8 + 4;
 
 #[must_use]
 pub fn encode(envelope: &Envelope) -> (Vec<u8>, Bytes) {
@@ -132,6 +132,11 @@ const ROUND: u8 = 29;
 const ROUND_REPLY: u8 = 30;
 const LAYOUT: u8 = 31;
 const LAYOUT_REPLY: u8 = 32;
+const LIST_CURRENT: u8 = 33;
+const LIST_VERSIONS: u8 = 34;
+
+/// The tags of a listing, in the order of [`WalkKind`].
+const LIST_OF_KIND: [u8; 3] = [LIST, LIST_CURRENT, LIST_VERSIONS];
 
 const fn tag_of(message: &Message) -> u8 {
     match message {
@@ -145,7 +150,7 @@ const fn tag_of(message: &Message) -> u8 {
         Message::WriteChunkReply { .. } => WRITE_CHUNK_REPLY,
         Message::ReadChunk { .. } => READ_CHUNK,
         Message::ReadChunkReply { .. } => READ_CHUNK_REPLY,
-        Message::List { .. } => LIST,
+        Message::List { walk, .. } => LIST_OF_KIND[walk.kind as usize],
         Message::ListReply { .. } => LIST_REPLY,
         Message::WriteMultipart { .. } => WRITE_MULTIPART,
         Message::WriteMultipartReply { .. } => WRITE_MULTIPART_REPLY,
@@ -218,28 +223,6 @@ impl Payload {
     }
 }
 
-fn write_header(to: &mut Encoder, header: &MessageHeader) {
-    header.cluster.write(to);
-    to.u32(header.era);
-    to.u64(header.epoch);
-    to.u64(header.settings_version);
-    header.request.write(to);
-    to.u64(header.content_ms);
-    to.u32(header.deadline_ms);
-}
-
-fn read_header(from: &mut Decoder<'_>) -> Result<MessageHeader, DecodeError> {
-    Ok(MessageHeader {
-        cluster: Field::read(from)?,
-        era: from.u32()?,
-        epoch: from.u64()?,
-        settings_version: from.u64()?,
-        request: Field::read(from)?,
-        content_ms: from.u64()?,
-        deadline_ms: from.u32()?,
-    })
-}
-
 /// Writes all that follows the tag.
 fn write_message(to: &mut Encoder, message: &Message) {
     match message {
@@ -251,11 +234,13 @@ fn write_message(to: &mut Encoder, message: &Message) {
             known,
             bodies,
             to_merge,
+            versions,
         } => {
             op.write(to);
             place.write(to);
             known.write(to);
             bodies.write(to);
+            write_added(to, versions.as_ref());
             to.flag(*to_merge);
         }
         Message::ReadReply { op, result } => write_reply(to, op, result),
@@ -420,6 +405,7 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
             place: Field::read(from)?,
             known: Field::read(from)?,
             bodies: Field::read(from)?,
+            versions: read_added(from)?,
             to_merge: from.flag("reading to merge")?,
         },
         READ_REPLY => Message::ReadReply {
@@ -480,11 +466,9 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
 fn read_range_message(tag: u8, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
     let op = Field::read(from)?;
     Ok(match tag {
-        LIST => Message::List {
-            op,
-            walk: Field::read(from)?,
-            shards: Field::read(from)?,
-        },
+        LIST => walk::read_list(op, WalkKind::Records, from)?,
+        LIST_CURRENT => walk::read_list(op, WalkKind::Current, from)?,
+        LIST_VERSIONS => walk::read_list(op, WalkKind::Versions, from)?,
         LIST_REPLY => Message::ListReply {
             op,
             result: Field::read(from)?,

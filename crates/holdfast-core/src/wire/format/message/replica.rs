@@ -7,11 +7,13 @@ use bytes::Bytes;
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
-use crate::types::ids::{BucketId, ChunkId, Dot, ObjectKey, Partition};
-use crate::types::place::Place;
+use crate::types::ids::{BucketId, ChunkId, Dot, ObjectKey, Partition, VersionId};
+use crate::types::place::{Place, VERSION_TAG};
 use crate::types::record::Record;
 use crate::types::storage::ChunkHeader;
-use crate::wire::format::field::{Field, read_all, write_list};
+use crate::wire::format::field::{
+    Field, read_added, read_all, read_or_default, write_added, write_list, write_unless_default,
+};
 use crate::wire::format::limit::{BODY_ROW_BYTES_MAX, OBJECT_KEY_BYTES_MAX};
 use crate::wire::format::record;
 use crate::wire::message::{OpId, ReadResult, RecordCopy, ReplicaWrite, WritePurpose, WriteReceipt};
@@ -45,6 +47,7 @@ pub fn capacity_of_read(read: &ReadResult) -> usize {
     match read {
         ReadResult::Absent | ReadResult::Same => 0,
         ReadResult::Copy(copy) => capacity_of_copy(copy),
+        ReadResult::Versions(held) => held.copies.iter().map(capacity_of_copy).sum(),
     }
 }
 
@@ -72,6 +75,9 @@ impl Field for Digest {
     }
 }
 
+/// The tag and the id of a version in a place.
+const VERSION_BYTES: usize = 1 + VersionId::BYTES_MIN;
+
 impl Field for Place {
     const BYTES_MIN: usize = 2 + 8 + 2 + 1;
 
@@ -79,15 +85,36 @@ impl Field for Place {
         self.partition.write(to);
         self.bucket.write(to);
         to.u16(self.shard);
-        to.str(&self.key);
+        if self.version.is_null() {
+            return to.str(&self.key);
+        }
+        // The id stands within the key, behind a byte that makes earlier programs refuse it as text.
+        to.count(VERSION_BYTES + self.key.len());
+        to.u8(VERSION_TAG);
+        self.version.write(to);
+        to.raw(self.key.as_bytes());
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let (partition, bucket, shard) = (Field::read(from)?, Field::read(from)?, from.u16()?);
+        let mut name = Decoder::over_slice(from.slice("key", VERSION_BYTES + OBJECT_KEY_BYTES_MAX)?);
+        let version = name
+            .takes(VERSION_TAG)
+            .then(|| VersionId::read(&mut name))
+            .transpose()?;
+        if version == Some(VersionId::NULL) {
+            return Err(DecodeError::NotCanonical { what: "place" });
+        }
+        if name.remaining() > OBJECT_KEY_BYTES_MAX {
+            return Err(DecodeError::TooLong { what: "key" });
+        }
+        let key = core::str::from_utf8(name.take_rest()).map_err(|_| DecodeError::BadUtf8)?;
         Ok(Self {
-            partition: Field::read(from)?,
-            bucket: Field::read(from)?,
-            shard: from.u16()?,
-            key: from.str("key", OBJECT_KEY_BYTES_MAX)?,
+            partition,
+            bucket,
+            shard,
+            key: key.into(),
+            version: version.unwrap_or_default(),
         })
     }
 }
@@ -179,6 +206,7 @@ impl Field for ReplicaWrite {
         self.own_context.write(to);
         self.copy.write(to);
         write_list(to, &self.multipart);
+        write_unless_default(to, &self.becomes_current);
         to.u8(match self.purpose {
             WritePurpose::Commit => 0,
             WritePurpose::Repair => 1,
@@ -194,6 +222,7 @@ impl Field for ReplicaWrite {
             own_context: Field::read(from)?,
             copy: Field::read(from)?,
             multipart: Field::read(from)?,
+            becomes_current: read_or_default(from)?,
             purpose: match from.u8()? {
                 0 => WritePurpose::Commit,
                 1 => WritePurpose::Repair,
@@ -215,6 +244,7 @@ impl Field for WriteReceipt {
 
     fn write(&self, to: &mut Encoder) {
         self.context.write(to);
+        write_added(to, self.higher.as_ref());
         self.beyond.write(to);
         to.u8(self.stands_for);
     }
@@ -222,6 +252,7 @@ impl Field for WriteReceipt {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             context: Field::read(from)?,
+            higher: read_added(from)?,
             beyond: Field::read(from)?,
             stands_for: from.u8()?,
         })
@@ -239,6 +270,10 @@ impl Field for ReadResult {
                 to.u8(2);
                 copy.write(to);
             }
+            Self::Versions(held) => {
+                to.u8(3);
+                held.write(to);
+            }
         }
     }
 
@@ -247,6 +282,7 @@ impl Field for ReadResult {
             0 => Ok(Self::Absent),
             1 => Ok(Self::Same),
             2 => RecordCopy::read(from).map(Self::Copy),
+            3 => Field::read(from).map(Self::Versions),
             tag => Err(DecodeError::BadTag {
                 what: "answer to a read",
                 tag,

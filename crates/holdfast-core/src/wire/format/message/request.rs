@@ -5,10 +5,10 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::StoredBody;
 use crate::types::ids::{ChunkId, ObjectKey};
 use crate::wire::format::content::{read_headers, write_headers};
-use crate::wire::format::field::Field;
+use crate::wire::format::field::{Field, read_added, write_added};
 use crate::wire::format::limit::{BODY_ROW_BYTES_MAX, ETAG_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::format::message::Payload;
-use crate::wire::request::{ClientRequest, Get, List, Put, PutValue, ReadChunk, Request, WriteChunk};
+use crate::wire::request::{ClientRequest, Get, List, Listed, Put, PutValue, ReadChunk, Request, WriteChunk};
 
 /// Writes a request. The body of a chunk travels as the payload.
 pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
@@ -25,7 +25,13 @@ pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
             get.write(to);
         }
         Request::List(list) => {
-            to.u8(2);
+            match &list.what {
+                Listed::Objects => to.u8(2),
+                Listed::Versions { below } => {
+                    to.u8(8);
+                    below.write(to);
+                }
+            }
             list.write(to);
         }
         Request::WriteChunk(chunk) => {
@@ -66,6 +72,12 @@ pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Res
                     ..Field::read(from)?
                 })
             }
+            8 => Request::List(List {
+                what: Listed::Versions {
+                    below: Field::read(from)?,
+                },
+                ..Field::read(from)?
+            }),
             tag => return Err(DecodeError::BadTag { what: "request", tag }),
         },
     })
@@ -148,6 +160,21 @@ impl Field for PutValue {
         match self {
             Self::Deletion => to.u8(0),
             Self::Expiry => to.u8(2),
+            Self::Removal {
+                version,
+                bypasses_governance,
+            } => {
+                to.u8(3);
+                (*version, *bypasses_governance).write(to);
+            }
+            Self::ExpiryMarker { above, date_ms } => {
+                to.u8(4);
+                (*above, *date_ms).write(to);
+            }
+            Self::Amendment(amendment) => {
+                to.u8(5);
+                amendment.write(to);
+            }
             Self::Object { etag, headers, body } => {
                 to.u8(1);
                 to.str(etag);
@@ -161,6 +188,15 @@ impl Field for PutValue {
         match from.u8()? {
             0 => Ok(Self::Deletion),
             2 => Ok(Self::Expiry),
+            3 => Ok(Self::Removal {
+                version: Field::read(from)?,
+                bypasses_governance: Field::read(from)?,
+            }),
+            4 => Ok(Self::ExpiryMarker {
+                above: Field::read(from)?,
+                date_ms: Field::read(from)?,
+            }),
+            5 => Field::read(from).map(Self::Amendment),
             1 => Ok(Self::Object {
                 etag: from.str("etag", ETAG_BYTES_MAX)?,
                 headers: read_headers(from)?,
@@ -213,6 +249,7 @@ impl Field for Get {
         self.settings.write(to);
         self.key.write(to);
         self.r.write(to);
+        write_added(to, self.version.as_ref());
         self.bodies.write(to);
     }
 
@@ -221,6 +258,7 @@ impl Field for Get {
             settings: Field::read(from)?,
             key: Field::read(from)?,
             r: Field::read(from)?,
+            version: read_added(from)?,
             bodies: Field::read(from)?,
         })
     }
@@ -244,6 +282,8 @@ impl Field for List {
             delimiter: from.str("delimiter", SEARCH_BYTES_MAX)?,
             after: from.str("start of a page", SEARCH_BYTES_MAX)?,
             count_max: from.u32()?,
+            // The tag of the request tells whether versions are listed.
+            what: Listed::Objects,
         })
     }
 }

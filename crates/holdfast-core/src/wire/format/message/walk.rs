@@ -6,19 +6,42 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::Partition;
 use crate::wire::format::encoded::EncodedRecord;
-use crate::wire::format::field::{Field, read_all};
+use crate::wire::format::field::{Field, read_or_default, write_unless_default};
 use crate::wire::format::limit::{OBJECT_KEY_BYTES_MAX, SEARCH_BYTES_MAX};
-use crate::wire::message::{ShardCursor, ShardRows, ShardWalk, WalkEnd};
+use crate::wire::message::{Message, OpId, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
+
+/// Reads a listing, whose tag has told its kind.
+pub(super) fn read_list(op: OpId, kind: WalkKind, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
+    Ok(Message::List {
+        op,
+        walk: ShardWalk {
+            kind,
+            ..Field::read(from)?
+        },
+        shards: Field::read(from)?,
+    })
+}
+
+/// An object's key.
+impl Field for String {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        to.str(self);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.str("key", OBJECT_KEY_BYTES_MAX)
+    }
+}
 
 pub fn capacity_of(shards: &[ShardRows]) -> usize {
     let capacity_of_row = |(key, row): &(String, EncodedRecord)| key.len() + row.as_bytes().len() + 4;
     let capacity_of_shard = |shard: &ShardRows| match shard {
         ShardRows::Same => 1,
+        ShardRows::Versions(held) => held.len() * 256,
         ShardRows::Rows { rows, end } => {
-            let end = match end {
-                WalkEnd::Cut(key) => key.len(),
-                WalkEnd::Exhausted => 0,
-            };
+            let end = end.position().map_or(0, |(key, _)| key.len());
             rows.iter().map(capacity_of_row).sum::<usize>() + end + 16
         }
     };
@@ -43,6 +66,7 @@ impl Field for ShardWalk {
             delimiter: from.str("delimiter", SEARCH_BYTES_MAX)?,
             live_max: from.u32()?,
             rows_max: from.u32()?,
+            kind: WalkKind::Records,
         })
     }
 }
@@ -54,6 +78,7 @@ impl Field for ShardCursor {
         to.u16(self.shard);
         self.partition.write(to);
         to.str(&self.from);
+        write_unless_default(to, &(self.below, self.questions.clone()));
         to.flag(self.known.is_some());
         if let Some((end, digest)) = &self.known {
             end.write(to);
@@ -62,10 +87,15 @@ impl Field for ShardCursor {
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let (shard, partition) = (from.u16()?, Field::read(from)?);
+        let first = from.str("start of a walk", SEARCH_BYTES_MAX)?;
+        let (below, questions) = read_or_default(from)?;
         Ok(Self {
-            shard: from.u16()?,
-            partition: Field::read(from)?,
-            from: from.str("start of a walk", SEARCH_BYTES_MAX)?,
+            shard,
+            partition,
+            from: first,
+            below,
+            questions,
             known: if from.flag("known rows")? {
                 Some((WalkEnd::read(from)?, Digest::read(from)?))
             } else {
@@ -85,6 +115,11 @@ impl Field for WalkEnd {
                 to.str(key);
             }
             Self::Exhausted => to.u8(1),
+            Self::Within(key, rank) => {
+                to.u8(2);
+                to.str(key);
+                rank.write(to);
+            }
         }
     }
 
@@ -92,6 +127,7 @@ impl Field for WalkEnd {
         match from.u8()? {
             0 => from.str("end of a walk", SEARCH_BYTES_MAX).map(Self::Cut),
             1 => Ok(Self::Exhausted),
+            2 => Ok(Self::Within(Field::read(from)?, Field::read(from)?)),
             tag => Err(DecodeError::BadTag {
                 what: "end of a walk",
                 tag,
@@ -106,6 +142,10 @@ impl Field for ShardRows {
     fn write(&self, to: &mut Encoder) {
         match self {
             Self::Same => to.u8(0),
+            Self::Versions(held) => {
+                to.u8(2);
+                held.write(to);
+            }
             Self::Rows { rows, end } => {
                 to.u8(1);
                 to.count(rows.len());
@@ -121,10 +161,9 @@ impl Field for ShardRows {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         match from.u8()? {
             0 => Ok(Self::Same),
+            2 => Field::read(from).map(Self::Versions),
             1 => Ok(Self::Rows {
-                rows: read_all(from, 1 + EncodedRecord::BYTES_MIN, |from| {
-                    Ok((from.str("key", OBJECT_KEY_BYTES_MAX)?, EncodedRecord::read(from)?))
-                })?,
+                rows: Field::read(from)?,
                 end: Field::read(from)?,
             }),
             tag => Err(DecodeError::BadTag {

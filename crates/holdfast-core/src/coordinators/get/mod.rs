@@ -11,15 +11,19 @@
 //! **Invariants.** The answer is *not found* only if a home says so. An error or a damaged copy is
 //! never *not found*.
 
+mod own;
+mod versions;
+
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
+use crate::coordinators::get::versions::VersionsAsked;
 use crate::coordinators::hint_holders::HintHolders;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
-use crate::replica::hints::Role;
 use crate::replica::parts::Parts;
+use crate::replica::rows::held::Held;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::StandIns;
 use crate::types::bucket::BucketSettings;
@@ -76,6 +80,10 @@ pub(crate) struct GetOp {
     loading: Option<OwnRead>,
     /// Other nodes are asked. They are not while the own copy may still be loaded in time.
     asks_others: bool,
+    /// `None`: the get is of one record, and not of whichever version is the current one.
+    versions: Option<VersionsAsked>,
+    /// This node's copy is asked by a message, like any other, so that it waits for rounds again (rule C5).
+    asks_itself: bool,
 }
 
 /// What this node holds of a key.
@@ -87,7 +95,9 @@ enum OwnRead {
 
 impl GetOp {
     pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) -> Self {
-        let place = step.buckets().place(&get.settings, &get.key);
+        let mut place = step.buckets().place(&get.settings, &get.key);
+        place.version = get.version.unwrap_or_default();
+        let seeks_current = get.version.is_none() && get.settings.versioning.has_versions();
         let r = get.r.unwrap_or(get.settings.r);
         let tally = step.buckets().tally(place.partition, &get.settings, r);
         Self {
@@ -112,6 +122,8 @@ impl GetOp {
             skips_own: false,
             loading: None,
             asks_others: false,
+            versions: seeks_current.then(VersionsAsked::default),
+            asks_itself: false,
         }
     }
 
@@ -131,7 +143,7 @@ impl GetOp {
             }
         } else if self.skips_own || self.abstains(step) {
             self.tally.set(me, Vote::Down);
-        } else {
+        } else if !self.asks_itself {
             self.tally.set(me, Vote::Asked);
             self.load_own(step, OwnRead::Copy);
         }
@@ -149,7 +161,16 @@ impl GetOp {
 
     fn load_own(&mut self, step: &mut CoordinatorStep<'_>, own: OwnRead) {
         if self.loading.replace(own).is_none() {
-            step.load_for(self.id, Load::key(&self.place, KeyRows::read(self.wanted)));
+            let held = if own == OwnRead::Copy {
+                Held::AsHome
+            } else {
+                Held::AsStandIn
+            };
+            let load = match self.versions_read(held) {
+                Some(read) => read.load(),
+                None => Load::key(&self.place, KeyRows::read(self.wanted)),
+            };
+            step.load_for(self.id, load);
         }
     }
 
@@ -160,69 +181,6 @@ impl GetOp {
             self.ask(step, *node);
         }
         self.judge(step)
-    }
-
-    fn read_own_copy(&mut self, step: &mut CoordinatorStep<'_>) {
-        let me = step.me();
-        if self.abstains(step) {
-            return self.tally.set(me, Vote::Down);
-        }
-        let read = step.rows().read_copy_and_digest(&self.place).and_then(|own| match own {
-            None => Ok(None),
-            Some((copy, digest)) => {
-                let bodies = step.rows().read_bodies(&self.place, &copy.record, self.wanted)?;
-                Ok(Some((copy.record, digest, bodies)))
-            }
-        });
-        let own = read.map(|own| {
-            own.map(|(record, digest, bodies)| {
-                self.own_digest = Some(digest);
-                self.bodies.retain(|(dot, _)| bodies.iter().all(|(own, _)| own != dot));
-                self.bodies.extend(bodies);
-                self.own = Some(record.clone());
-                record
-            })
-        });
-        self.note_own(me, own);
-    }
-
-    /// Reads this node's hint. This node is no home of the key, so its answer counts only if it
-    /// stands in for a home that is away.
-    fn read_own_hint(&mut self, step: &mut CoordinatorStep<'_>) {
-        let me = step.me();
-        if !step.disk().trust().is_confirmed() {
-            return self.tally.set(me, Vote::Down);
-        }
-        let read = step.hints().read(&self.place).and_then(|hint| match hint {
-            None => Ok(None),
-            Some(hint) => {
-                let role = Role::StandIn(hint.owed);
-                let bodies = step
-                    .hints()
-                    .read_held_bodies(&self.place, &role, &hint.record, self.wanted)?;
-                Ok(Some((hint.record, bodies)))
-            }
-        });
-        let own = read.map(|own| {
-            own.map(|(record, bodies)| {
-                self.add_bodies(&record, bodies);
-                record
-            })
-        });
-        self.note_own(me, own);
-    }
-
-    fn note_own(&mut self, me: NodeId, own: Result<Option<Record>, ReadError>) {
-        match own {
-            Ok(own) => {
-                self.add_copy(me, own);
-                self.tally.set(me, Vote::Yes);
-            }
-            Err(error) => {
-                self.refusal = Some(error.into());
-                self.tally.set(me, Vote::No);
-            }
-        }
     }
 
     fn add_copy(&mut self, node: NodeId, record: Option<Record>) {
@@ -290,9 +248,13 @@ impl GetOp {
         let first =
             self.copies.is_empty() && self.tally.with(Vote::Asked).filter(|node| *node != step.me()).count() <= 1;
         let holds_hints = self.tally.get(home).is_none();
+        let is_asked_again = self
+            .versions
+            .as_ref()
+            .is_some_and(|asked| !asked.search.question.asked.is_empty());
         let bodies = if self.asked_for_all {
             WantedBodies::All
-        } else if first || holds_hints || self.own_digest.is_some() {
+        } else if first || is_asked_again || holds_hints || self.own_digest.is_some() {
             self.wanted
         } else {
             WantedBodies::None
@@ -304,6 +266,7 @@ impl GetOp {
             known,
             bodies,
             to_merge: false,
+            versions: self.versions.as_ref().map(|asked| asked.search.question.clone()),
         };
         let about = About {
             settings_version: self.settings.version,
@@ -351,6 +314,10 @@ impl GetOp {
     /// Merges the records and answers. Asks again if the merged record needs a body that nobody
     /// sent.
     fn finish(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        let Some(version) = self.choose_version(step) else {
+            self.asks_itself = self.settings.strict;
+            return self.begin_again(step);
+        };
         let mut merged = Record::new();
         for record in self.copies.iter().filter_map(|(_, record)| record.as_ref()) {
             merged.merge(record);
@@ -367,7 +334,11 @@ impl GetOp {
             return self.ask_for_all_bodies(step);
         }
         if self.homes_differ() || matches!(self.refusal, Some(Refusal::Damaged)) {
-            ReadRepairOp::spawn(step.anti_entropy_mut(), &self.place, self.settings.n);
+            ReadRepairOp::spawn(
+                step.anti_entropy_mut(),
+                &self.place.of_version(version),
+                self.settings.n,
+            );
         }
         let clocks = self.copies.iter().map(|(home, record)| {
             (
@@ -379,6 +350,9 @@ impl GetOp {
         });
         let mut holders_unheard = self.holders.unheard();
         holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
+        if self.versions.is_some() {
+            self.bodies.retain(|(dot, _)| merged.find(*dot).is_some());
+        }
         let got = GetOutcome {
             clocks: clocks.collect(),
             record: merged,
@@ -452,16 +426,19 @@ impl GetOp {
         self.stand_ins = StandIns::default();
         self.copies.clear();
         self.bodies.clear();
+        self.versions.iter_mut().for_each(|asked| asked.answers.clear());
         self.begin(step)
     }
 
     fn note(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, result: Result<ReadResult, Refusal>) {
-        let held = match result {
-            Ok(ReadResult::Absent) => None,
-            Ok(ReadResult::Same) => self.own.clone(),
+        match result {
+            Ok(ReadResult::Versions(shown)) => self.add_versions(from, shown),
+            Ok(ReadResult::Same) if self.versions.is_some() => self.add_same_versions(step.me(), from),
+            Ok(ReadResult::Absent) => self.add_copy(from, None),
+            Ok(ReadResult::Same) => self.add_copy(from, self.own.clone()),
             Ok(ReadResult::Copy(RecordCopy { record, bodies })) => {
                 self.add_bodies(&record, bodies);
-                Some(record)
+                self.add_copy(from, Some(record));
             }
             // A home that has forgotten what it knew counts as down (rule S2).
             Err(Refusal::Abstains) => {
@@ -475,8 +452,7 @@ impl GetOp {
                 self.tally.set(from, Vote::No);
                 return self.holders.note_reply(from, false);
             }
-        };
-        self.add_copy(from, held);
+        }
         self.holders.note_reply(from, true);
         self.tally.set(from, Vote::Yes);
         let took_us = step.now().mono_us.saturating_sub(self.begun_us);
@@ -537,8 +513,9 @@ impl Operation<CoordinatorLayer> for GetOp {
         self.hedges += 1;
         let mut asked = self.tally.asked();
         let beyond = asked.len();
-        asked.retain(|node| *node != step.me());
-        step.note_unanswered(&asked, self.asked_us);
+        asked.retain(|node| *node != step.me() || self.asks_itself);
+        let others: Vec<NodeId> = asked.iter().copied().filter(|node| *node != step.me()).collect();
+        step.note_unanswered(&others, self.asked_us);
         for home in asked {
             self.ask(step, home);
         }

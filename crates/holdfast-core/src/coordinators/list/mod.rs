@@ -3,7 +3,10 @@
 //! One copy of each shard is walked, this node's own if it has one. The other homes are told how
 //! far that walk came and the digest of what it found, and send rows only if theirs differ. Fetches
 //! follow each other until the page is full. Each of the two stages of a fetch has an operation id
-//! of its own, so a late reply to an earlier stage finds no operation.
+//! of its own, so a late reply to an earlier stage finds no operation. In a bucket with versions,
+//! further stages ask about the keys on which the copies differ (`versions.rs`).
+
+mod versions;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -11,10 +14,12 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::hint_holders::{HOLDERS_MAX, holders_of};
-use crate::coordinators::page::{CopyWalk, PageMaker, ShardFeed, first_key, merge_walks};
+use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
+use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, merge_walks};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
+use crate::replica::rows::shard_range::group_of;
 use crate::replica::rows::shard_walk::{Walked, rows_digest};
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
@@ -23,9 +28,9 @@ use crate::types::place::{Place, partition_of, shard_position};
 use crate::types::quorum::{QuorumState, Vote};
 use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
-use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd};
+use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
-use crate::wire::request::{Answer, List, ListOutcome, ReadFault};
+use crate::wire::request::{Answer, List, ListOutcome, Listed, ReadFault};
 
 /// Rows read per shard and fetch. This limit keeps replies small and steps short, even if most rows
 /// are deletions.
@@ -50,6 +55,30 @@ struct ShardFetch {
     answer_count: usize,
     /// How far the first copy's walk came, and the digest of what it found.
     known: Option<(WalkEnd, Digest)>,
+    /// The walks of a bucket with versions, once they have turned out to differ.
+    settling: Option<VersionWalks>,
+}
+
+impl ShardFetch {
+    /// Takes the answers of a stage. Returns whether the copies must be asked about some keys.
+    fn needs_questions(&mut self, kind: WalkKind) -> bool {
+        match &mut self.settling {
+            Some(settling) => settling.settle(),
+            None if kind == WalkKind::Records || self.walks.len() < 2 => {}
+            None => self.settling = Some(VersionWalks::new(kind, &self.walks)),
+        }
+        self.settling.as_ref().is_some_and(|settling| !settling.is_settled())
+    }
+
+    fn merged(mut self, walk: &ShardWalk, feed: &ShardFeed) -> MergedWalk {
+        if let Some(settling) = self.settling {
+            return settling.merged(walk, feed);
+        }
+        match self.walks.pop_if(|_| walk.kind != WalkKind::Records) {
+            Some(agreed) => agreed_walk(walk.kind, agreed),
+            None => merge_walks(self.walks, &walk.prefix, &walk.delimiter),
+        }
+    }
 }
 
 pub(crate) struct ListOp {
@@ -84,10 +113,15 @@ impl ListOp {
         let partitions = (0..settings.shards)
             .map(|shard| partition_of(shard_position(settings.id, shard, settings.shards), bits))
             .collect();
-        let first = first_key(&list.after, &list.prefix, &list.delimiter);
+        let (mut first, mut below) = (first_key(&list.after, &list.prefix, &list.delimiter), None);
+        if let Listed::Versions { below: Some(rank) } = list.what
+            && group_of(&list.after, &list.prefix, &list.delimiter).is_none()
+        {
+            (first, below) = (Some(list.after.clone()), Some(rank));
+        }
         let feeds = (0..settings.shards).map(|_| {
             let mut feed = ShardFeed::new(first.clone().unwrap_or_default());
-            feed.exhausted = first.is_none();
+            (feed.exhausted, feed.below) = (first.is_none(), below);
             feed
         });
         Box::new(Self {
@@ -143,6 +177,7 @@ impl ListOp {
                         walks: Vec::new(),
                         answer_count: 0,
                         known: None,
+                        settling: None,
                     });
                 }
                 Err(fault) => return self.fail(step, fault),
@@ -175,17 +210,31 @@ impl ListOp {
         if self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len()) {
             return self.ask_others(step);
         }
+        let kind = self.kind();
+        for (at, fetch) in self.fetch.iter_mut().enumerate() {
+            if fetch.needs_questions(kind) {
+                fetch
+                    .copies
+                    .iter()
+                    .for_each(|copy| self.asked.entry(*copy).or_default().push(at));
+            }
+        }
+        if !self.asked.is_empty() {
+            self.id = step.new_op();
+            self.send_questions(step);
+            return self.next_wake(step);
+        }
         self.end_fetch(step);
         self.advance(step)
     }
 
     /// Walks this node's copy of a shard of the fetch.
-    fn walk_own(&mut self, step: &CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
+    fn walk_own(&mut self, step: &mut CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
         let cursor = self.cursor(at);
         let rows = if cursor.known.is_some() {
-            step.rows().serve_walk(walk, &cursor)?
+            step.rows_mut().serve_walk(walk, &cursor)?
         } else {
-            let Walked { rows, end, digest } = step.rows().walk_rows(walk, &cursor, None)?;
+            let Walked { rows, end, digest } = step.rows_mut().walk_rows(walk, &cursor, None)?;
             self.fetch[at].known = Some((end.clone(), digest));
             ShardRows::Rows { rows, end }
         };
@@ -195,16 +244,19 @@ impl ListOp {
 
     /// All copies have answered: gives each shard its merged rows, and repairs keys that differ.
     fn end_fetch(&mut self, step: &mut CoordinatorStep<'_>) {
+        let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
-            let merged = merge_walks(fetch.walks, &self.list.prefix, &self.list.delimiter);
-            for key in &merged.differing {
+            let shard = fetch.shard;
+            let merged = fetch.merged(&walk, &self.feeds[shard]);
+            for (key, version) in &merged.differing {
                 if self.repairs < REPAIRS_MAX {
-                    let (partition, bucket) = (self.partitions[fetch.shard], self.list.settings.id);
+                    let (partition, bucket) = (self.partitions[shard], self.list.settings.id);
                     let place = Place {
                         partition,
                         bucket,
-                        shard: fetch.shard as u16,
+                        shard: shard as u16,
                         key: key.clone(),
+                        version: *version,
                     };
                     self.repairs += usize::from(ReadRepairOp::spawn(
                         step.anti_entropy_mut(),
@@ -213,7 +265,7 @@ impl ListOp {
                     ));
                 }
             }
-            self.feeds[fetch.shard].feed(merged);
+            self.feeds[shard].feed(merged);
         }
     }
 
@@ -295,8 +347,20 @@ impl ListOp {
         }
     }
 
+    const fn kind(&self) -> WalkKind {
+        match self.list.what {
+            Listed::Versions { .. } => WalkKind::Versions,
+            Listed::Objects if self.list.settings.versioning.has_versions() => WalkKind::Current,
+            Listed::Objects => WalkKind::Records,
+        }
+    }
+
     fn walk(&self) -> ShardWalk {
-        let shards = u32::from(self.list.settings.shards).max(1);
+        let mut shards = u32::from(self.list.settings.shards).max(1);
+        if self.kind() == WalkKind::Versions {
+            // The versions of one key may fill the page, and then only its shard runs out of rows.
+            shards = self.fetch.len().max(1) as u32;
+        }
         let wanted = self.page.missing() as u32;
         // Keys spread evenly over shards, but groups do not. Asking for a little more than the even
         // share saves most second fetches.
@@ -307,6 +371,7 @@ impl ListOp {
             delimiter: self.list.delimiter.clone(),
             live_max,
             rows_max: ROWS_PER_SHARD_MAX,
+            kind: self.kind(),
         }
     }
 
@@ -317,6 +382,8 @@ impl ListOp {
             partition: self.partitions[fetch.shard],
             from: self.feeds[fetch.shard].from.clone(),
             known: fetch.known.clone(),
+            below: self.feeds[fetch.shard].below,
+            questions: fetch.settling.as_ref().map(VersionWalks::questions).unwrap_or_default(),
         }
     }
 
@@ -324,7 +391,8 @@ impl ListOp {
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
             let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
-            if *node == step.me() {
+            // Questions reach this node as a message, too, so that they wait for rounds again (rule C5).
+            if *node == step.me() && shards.iter().all(|shard| shard.questions.is_empty()) {
                 step.load_for(self.id, step.rows().load_for_walks(&self.walk(), &shards));
                 continue;
             }
@@ -348,6 +416,11 @@ impl ListOp {
         match rows {
             // This copy holds what the first one holds, so it need not be merged again.
             ShardRows::Same => {}
+            ShardRows::Versions(answers) => {
+                if let Some(settling) = &mut fetch.settling {
+                    settling.add(answers, by_home);
+                }
+            }
             ShardRows::Rows { rows, end } => {
                 if fetch.known.is_none() {
                     fetch.known = Some((end.clone(), rows_digest(&rows)));

@@ -1,0 +1,109 @@
+//! A get of the current version (rule V3). It asks the same nodes as any get, but about all versions of the
+//! key. Once it knows the current one, it goes on as if it had asked for that record.
+
+use alloc::vec::Vec;
+
+use crate::anti_entropy::read_repair::ReadRepairOp;
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::current::{CurrentSearch, VersionAnswers};
+use crate::coordinators::get::GetOp;
+use crate::replica::parts::Parts;
+use crate::replica::rows::held::Held;
+use crate::replica::rows::versions::show::VersionsRead;
+use crate::replica::step::Step;
+use crate::types::ids::{NodeId, VersionId};
+use crate::types::planted::Planted;
+use crate::types::quorum::Vote;
+use crate::wire::message::VersionsHeld;
+
+/// The state of a get that looks for the current version.
+#[derive(Default)]
+pub(super) struct VersionsAsked {
+    pub(super) search: CurrentSearch,
+    /// The answers to the present question, without their bodies.
+    pub(super) answers: Vec<(NodeId, VersionsHeld)>,
+}
+
+impl GetOp {
+    /// How this node reads its own versions. `None`: the get is of one record.
+    pub(super) fn versions_read(&self, held: Held) -> Option<VersionsRead> {
+        Some(VersionsRead {
+            held,
+            place: self.place.clone(),
+            question: self.versions.as_ref()?.search.question.clone(),
+            bodies: self.wanted,
+            known: None,
+            shows_null: true,
+        })
+    }
+
+    pub(super) fn read_own_versions(&mut self, step: &mut CoordinatorStep<'_>, held: Held) {
+        let Some(read) = self.versions_read(held) else { return };
+        match step.rows_mut().show_versions(&read) {
+            Ok(shown) => {
+                let shown = shown.unwrap_or_default();
+                self.own_digest = (held == Held::AsHome).then(|| shown.digest());
+                self.add_versions(step.me(), shown);
+                self.tally.set(step.me(), Vote::Yes);
+            }
+            Err(error) => self.note_own(step.me(), Err(error)),
+        }
+    }
+
+    pub(super) fn add_versions(&mut self, node: NodeId, mut shown: VersionsHeld) {
+        for copy in &mut shown.copies {
+            self.add_bodies(&copy.record, core::mem::take(&mut copy.bodies));
+        }
+        if let Some(asked) = &mut self.versions
+            && asked.answers.iter().all(|(answered, _)| *answered != node)
+        {
+            asked.answers.push((node, shown));
+        }
+    }
+
+    /// A node holds what this one has shown.
+    pub(super) fn add_same_versions(&mut self, me: NodeId, node: NodeId) {
+        let mut answers = self.versions.iter().flat_map(|asked| &asked.answers);
+        if let Some((_, own)) = answers.find(|(answered, _)| *answered == me) {
+            self.add_versions(node, own.clone());
+        }
+    }
+
+    /// Returns the version to answer with, whose records are then the copies of this get. `None`: the nodes must be
+    /// asked again.
+    pub(super) fn choose_version(&mut self, step: &mut CoordinatorStep<'_>) -> Option<VersionId> {
+        let Some(asked) = &mut self.versions else {
+            return Some(self.place.version);
+        };
+        let held = core::mem::take(&mut asked.answers);
+        let is_home = |node| self.tally.homes().any(|home| home == node);
+        let mut answers = VersionAnswers::default();
+        // Equal answers, which are the usual case, need no second merge.
+        for (at, (node, shown)) in held.iter().enumerate() {
+            if at == 0 || shown.copies != held[0].1.copies || !is_home(held[0].0) {
+                answers.add(shown.clone(), is_home(*node));
+            }
+        }
+        let skipped = asked.search.question.skipped.len();
+        let believed = |search: &CurrentSearch| {
+            search
+                .candidate()
+                .filter(|_| step.is_planted(Planted::NewestNameBelieved))
+        };
+        let version = asked.search.settle(&answers).or_else(|| believed(&asked.search));
+        for removed in &asked.search.question.skipped[skipped..] {
+            ReadRepairOp::spawn(
+                step.anti_entropy_mut(),
+                &self.place.of_version(*removed),
+                self.settings.n,
+            );
+        }
+        let version = version?;
+        self.copies.clear();
+        for (node, shown) in held {
+            let copy = shown.copies.into_iter().find(|copy| copy.record.version() == version);
+            self.add_copy(node, copy.map(|copy| copy.record));
+        }
+        Some(version)
+    }
+}

@@ -1,0 +1,182 @@
+//! Merges the walks of one shard of a bucket with versions (rules Q4, V3). Pure: no messages, no disk.
+//!
+//! What all copies show alike is taken. Where they differ, one may hold a removal or a later attempt, which no
+//! walk shows. So all are asked about those keys, as by a get, until each is settled.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use crate::coordinators::current::{CurrentSearch, VersionAnswers};
+use crate::coordinators::page::{CopyWalk, MergedWalk, ShardFeed};
+use crate::replica::rows::shard_range::group_of;
+use crate::types::ids::VersionId;
+use crate::types::version::{VersionQuestion, VersionRank};
+use crate::wire::format::encoded::EncodedRecord;
+use crate::wire::message::{ShardWalk, VersionsHeld, WalkEnd, WalkKind};
+
+/// What the walks show of one key.
+#[derive(Default)]
+struct KeyVersions {
+    /// The records that are settled.
+    records: Vec<EncodedRecord>,
+    /// The highest rank that a copy took for live. Behind it, that copy has skipped the key's group.
+    first_live: Option<VersionRank>,
+}
+
+/// A key on which the walks differ.
+#[derive(Default)]
+struct OpenKey {
+    search: CurrentSearch,
+    /// The versions that not all walks show alike.
+    differing: BTreeSet<VersionId>,
+    answers: VersionAnswers,
+}
+
+/// The walks of one shard, while they are settled.
+pub(super) struct VersionWalks {
+    kind: WalkKind,
+    keys: BTreeMap<String, KeyVersions>,
+    open: BTreeMap<String, OpenKey>,
+    stale: Vec<(String, VersionId)>,
+    end: WalkEnd,
+}
+
+const fn is_live(kind: WalkKind, record: &EncodedRecord) -> bool {
+    record.is_visible() || matches!(kind, WalkKind::Versions)
+}
+
+/// Takes a walk with which all copies agree.
+pub(super) fn agreed_walk(
+    kind: WalkKind,
+    CopyWalk {
+        rows: mut live, end, ..
+    }: CopyWalk,
+) -> MergedWalk {
+    live.retain(|(_, record)| is_live(kind, record));
+    MergedWalk {
+        live,
+        end,
+        differing: Vec::new(),
+    }
+}
+
+impl VersionWalks {
+    pub(super) fn new(kind: WalkKind, walks: &[CopyWalk]) -> Self {
+        let end = walks
+            .iter()
+            .map(|walk| &walk.end)
+            .min()
+            .cloned()
+            .unwrap_or(WalkEnd::Exhausted);
+        let mut shown: BTreeMap<(&str, VersionId), Vec<&EncodedRecord>> = BTreeMap::new();
+        for (key, record) in walks.iter().flat_map(|walk| &walk.rows) {
+            if end.includes((key, Reverse(record.rank().filter(|_| kind == WalkKind::Versions)))) {
+                shown.entry((key, record.version())).or_default().push(record);
+            }
+        }
+        let (mut keys, mut open) = (
+            BTreeMap::<String, KeyVersions>::new(),
+            BTreeMap::<String, OpenKey>::new(),
+        );
+        for ((key, version), copies) in shown {
+            let versions = keys.entry(key.into()).or_default();
+            let live = copies.iter().filter(|record| is_live(kind, record));
+            versions.first_live = versions.first_live.max(live.filter_map(|record| record.rank()).max());
+            if copies.len() == walks.len() && copies.iter().all(|record| *record == copies[0]) {
+                versions.records.push(copies[0].clone());
+            } else {
+                let open = open.entry(key.into()).or_default();
+                open.differing.insert(version);
+                open.search.question.ask(version);
+            }
+        }
+        Self {
+            kind,
+            keys,
+            open,
+            stale: Vec::new(),
+            end,
+        }
+    }
+
+    /// What the copies must be asked. Empty: all is settled.
+    pub(super) fn questions(&self) -> Vec<(String, VersionQuestion)> {
+        let question = |(key, open): (&String, &OpenKey)| (key.clone(), open.search.question.clone());
+        self.open.iter().map(question).collect()
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Takes one copy's answers to [`Self::questions`].
+    pub(super) fn add(&mut self, answers: Vec<VersionsHeld>, by_home: bool) {
+        for (open, held) in self.open.values_mut().zip(answers) {
+            open.answers.add(held, by_home);
+        }
+    }
+
+    /// All copies have answered: settles the keys that need no further question.
+    pub(super) fn settle(&mut self) {
+        self.open.retain(|key, open| {
+            let answers = core::mem::take(&mut open.answers);
+            let settled: Vec<VersionId> = if self.kind == WalkKind::Versions {
+                open.differing.iter().copied().collect()
+            } else if let Some(current) = open.search.settle(&answers) {
+                alloc::vec![current]
+            } else {
+                return true;
+            };
+            let stale = open
+                .differing
+                .iter()
+                .filter(|version| answers.is_stale_somewhere(**version));
+            self.stale.extend(stale.map(|version| (key.clone(), *version)));
+            let records = settled.into_iter().filter_map(|version| answers.record(version));
+            let shown = records.filter(|record| record.shown().is_some()).map(EncodedRecord::of);
+            self.keys.entry(key.clone()).or_default().records.extend(shown);
+            false
+        });
+    }
+
+    /// The live rows. A version counts only where its merged record puts it; otherwise one that a copy has under
+    /// an older tick would come twice.
+    pub(super) fn merged(self, walk: &ShardWalk, feed: &ShardFeed) -> MergedWalk {
+        let (kind, mut end, mut live) = (self.kind, self.end, Vec::new());
+        let mut done_group: Option<String> = None;
+        for (
+            key,
+            KeyVersions {
+                mut records,
+                first_live,
+            },
+        ) in self.keys
+        {
+            let group = group_of(&key, &walk.prefix, &walk.delimiter);
+            if group.is_some() && group == done_group.as_deref() {
+                continue;
+            }
+            let is_in_range = |rank: Option<VersionRank>| {
+                let is_listed = key == feed.from && feed.below.is_some() && rank >= feed.below;
+                kind != WalkKind::Versions || group.is_some() || !is_listed && end.includes((&key, Reverse(rank)))
+            };
+            records.retain(|record| is_live(kind, record) && is_in_range(record.rank()));
+            records.sort_by_key(|record| Reverse(record.rank()));
+            if !records.is_empty() {
+                done_group = group.map(String::from);
+                live.extend(records.into_iter().map(|record| (key.clone(), record)));
+            } else if group.is_some() && first_live.is_some() {
+                // What that copy has in the rest of the group is unknown, so the merged walk ends here.
+                end = WalkEnd::at((&key, Reverse(first_live.filter(|_| kind == WalkKind::Versions))));
+                break;
+            }
+        }
+        MergedWalk {
+            live,
+            end,
+            differing: self.stale,
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The write of a version with an id: a put, a marker or a removal (rules V1 to V3, V9).
+//!
+//! It is an ordinary write of a record of its own. Attempts at it meet in that record, so no context must
+//! cover them. What remains is its rank: a put must end up above all versions that were acknowledged before it.
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::put::{NotBegun, OwnSibling, PutOp};
+use crate::replica::parts::Parts;
+use crate::replica::rows::copies::LocalCopy;
+use crate::replica::serve::write::refuse_removal_of_locked;
+use crate::replica::step::Step;
+use crate::types::content::SiblingKind;
+use crate::types::context::Context;
+use crate::types::ids::{Dot, Tick};
+use crate::types::planted::Planted;
+use crate::types::record::{Record, Sibling};
+use crate::types::storage::ReadError;
+use crate::wire::fault::{unchanged, write_fault};
+use crate::wire::request::{PutValue, WantedBodies, WriteFault};
+
+/// The dot of a write that takes no tick from the clock: the removal of a version, or a job's marker.
+pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue) -> Option<Dot> {
+    match value {
+        PutValue::Removal { version, .. } if !version.is_null() => Some(Dot::default()),
+        PutValue::ExpiryMarker { above, .. } if step.is_planted(Planted::MarkerAtNextTick) => Some(Dot {
+            tick: above.dot.tick.next(),
+            ..above.dot
+        }),
+        PutValue::ExpiryMarker { above, .. } => Some(above.dot_right_above()),
+        _ => None,
+    }
+}
+
+impl PutOp {
+    /// Writes this node's copy for the first pass, or continues an earlier attempt.
+    pub(super) fn write_version(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        before: Option<LocalCopy>,
+    ) -> Result<(), NotBegun> {
+        if self.is_removal() {
+            let removal = self.version_record();
+            if let Err(refusal) = refuse_removal_of_locked(step.replica(), &self.place, &self.role, &removal) {
+                self.request.origin.answer(step, unchanged(write_fault(refusal)));
+                return Err(NotBegun::Answered);
+            }
+            return self.write_own(step, before, Context::new());
+        }
+        let answered = step.rows().replaced_writes().find(self.request.id);
+        let was_answered = answered.is_some_and(|write| write.was(&self.place, &self.sibling.content));
+        match before {
+            Some(copy) if step.disk().trust().is_confirmed() => {
+                let is_final = was_answered || copy.record.has_final_rank();
+                if is_final || self.request.granted_up_to == Tick(0) {
+                    self.carry_on_version(step, copy, is_final)
+                } else {
+                    // Another home may have made a higher attempt, which would later lift the version.
+                    self.write_own(step, Some(copy), Context::new())
+                }
+            }
+            None if !was_answered => self.write_own(step, None, Context::new()),
+            // The other homes know what became of it. The client's next attempt asks them.
+            _ => {
+                self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
+                Err(NotBegun::Answered)
+            }
+        }
+    }
+
+    /// Sends the record of an earlier attempt again. Unless its rank is final, it may still have to rise.
+    fn carry_on_version(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        copy: LocalCopy,
+        is_final: bool,
+    ) -> Result<(), NotBegun> {
+        let record = copy.record;
+        let bodies = step
+            .hints()
+            .read_held_bodies(&self.place, &self.role, &record, WantedBodies::All);
+        let bodies = bodies.map_err(|_| NotBegun::Damaged)?;
+        self.sibling.dot = record.shown().map_or(record.context().highest_dot(), |held| held.dot);
+        self.own_context.add(self.sibling.dot);
+        if is_final {
+            self.write_no_more();
+        } else {
+            self.note_own_highest(step).map_err(|_| NotBegun::Damaged)?;
+        }
+        self.send_as_it_is(step, record, bodies)
+    }
+
+    const fn is_removal(&self) -> bool {
+        self.request.fixed_dot.is_some() && matches!(self.sibling.content.kind, SiblingKind::Deleted)
+    }
+
+    /// The record of this write alone.
+    pub(super) fn version_record(&self) -> Record {
+        let sibling = if self.is_removal() {
+            Sibling::removal(Dot::default())
+        } else {
+            self.own_sibling()
+        };
+        Record::of_version(self.place.version, sibling)
+    }
+
+    /// The highest dot among the key's versions on this node, if the write must end up above them.
+    pub(super) fn own_highest(&self, step: &mut CoordinatorStep<'_>) -> Result<Dot, ReadError> {
+        if !self.request.becomes_current {
+            return Ok(Dot::default());
+        }
+        step.rows_mut().highest_dot_or_repair(self.role.held(), &self.place)
+    }
+
+    /// Asks for another pass if this node has seen a higher version than the dot that the write has already.
+    pub(super) fn note_own_highest(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), ReadError> {
+        let highest = self.own_highest(step)?;
+        if highest > self.sibling.dot {
+            self.rise_above(highest.tick);
+        }
+        Ok(())
+    }
+
+    /// Asks for another pass, above this tick (rule V3).
+    pub(super) fn rise_above(&mut self, tick: Tick) {
+        self.above = self.above.max(tick);
+        self.pass.beyond.get_or_insert_default();
+    }
+
+    /// Remembers that this version has its rank, so that a repeated request does not lift it above later ones.
+    pub(super) fn remember_answer(&self, step: &mut CoordinatorStep<'_>) {
+        if !self.place.version.is_null() && self.request.becomes_current {
+            let OwnSibling { dot, content, .. } = &self.sibling;
+            step.rows_mut()
+                .remember_write(&self.place, self.request.id, *dot, content);
+        }
+    }
+}

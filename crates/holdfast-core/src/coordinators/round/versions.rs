@@ -1,0 +1,281 @@
+//! The versions in a proposal: conditions on the current one, new ones, removals and amendments (rules V6 to V9).
+//!
+//! **Invariant**: a round decides only by records that all homes of its majority were asked about, or have shown
+//! of themselves. Where that is not so, it prepares again with a longer question.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::current::{Current, VersionAnswers};
+use crate::coordinators::put::version::fixed_dot;
+use crate::coordinators::round::write::{Intent, RoundWrite};
+use crate::replica::parts::Parts;
+use crate::replica::step::Step;
+use crate::types::amendment::Amendment;
+use crate::types::condition::Unmet;
+use crate::types::ids::{Dot, RequestId, Tick, VersionId};
+use crate::types::paxos::{ROUND_ACTOR, Receipt};
+use crate::types::planted::Planted;
+use crate::types::record::{Record, Sibling};
+use crate::types::version::{VersionQuestion, VersionRank};
+use crate::wire::message::{RecordCopy, VersionsHeld};
+use crate::wire::request::{PutValue, WriteFault};
+use crate::wire::round_message::Proposal;
+
+/// What a draft knows of its key's versions. The null version is the proposal's own record.
+pub(super) struct DraftVersions {
+    answers: VersionAnswers,
+    asked: VersionQuestion,
+    /// What the next prepare would have to ask.
+    next: VersionQuestion,
+    /// A version that the inherited receipts name was not asked for.
+    lacks_inherited: bool,
+    /// The versions whose records go into the proposal.
+    proposed: BTreeSet<VersionId>,
+    highest: Tick,
+    /// The earliest clock among the homes that promised, in Unix milliseconds. One clock that is far ahead must
+    /// not end a retention (rule V8).
+    earliest_ms: u64,
+}
+
+impl RoundWrite {
+    /// Whether the write is judged by the key's current version.
+    fn depends_on_current(&self) -> bool {
+        let is_conditional = self.put.becomes_current() && self.put.condition.is_some();
+        is_conditional || matches!(self.put.value, PutValue::ExpiryMarker { .. })
+    }
+}
+
+impl DraftVersions {
+    pub(super) fn new(asked: VersionQuestion, now_ms: u64) -> Self {
+        Self {
+            answers: VersionAnswers::default(),
+            next: asked.clone(),
+            asked,
+            lacks_inherited: false,
+            proposed: BTreeSet::new(),
+            highest: Tick(0),
+            earliest_ms: now_ms,
+        }
+    }
+
+    pub(super) fn add_promise(&mut self, step: &CoordinatorStep<'_>, wall_ms: u64, held: VersionsHeld) {
+        if !step.is_planted(Planted::LockJudgedByOwnClock) {
+            self.earliest_ms = self.earliest_ms.min(wall_ms);
+        }
+        self.highest = self.highest.max(held.highest);
+        self.answers.add(held, true);
+    }
+
+    /// Takes over the versions of the proposal that this one continues, and those that its receipts name. A commit
+    /// may have reached only one home, and a retry must not be told success for a version that the others lack.
+    pub(super) fn inherit(&mut self, step: &CoordinatorStep<'_>, proposal: &mut Proposal) {
+        core::mem::take(&mut proposal.versions)
+            .into_iter()
+            .for_each(|copy| self.propose(copy));
+        if step.is_planted(Planted::LastCommitNotPassedOn) {
+            return;
+        }
+        for version in proposal.receipts.iter().filter_map(|receipt| receipt.version) {
+            if !version.is_null() && self.proposed.insert(version) && !self.asked.asks(version) {
+                self.next.ask(version);
+                self.lacks_inherited = true;
+            }
+        }
+    }
+
+    fn propose(&mut self, copy: RecordCopy) {
+        self.highest = self.highest.max(copy.record.tick_max());
+        self.proposed.insert(copy.record.version());
+        self.answers.merge(copy);
+    }
+
+    /// Adds a record that the round has judged by, so that later readers see what it saw (rule C3).
+    fn propose_if_stale(&mut self, version: VersionId) {
+        if !version.is_null() && self.answers.is_stale_somewhere(version) {
+            self.proposed.insert(version);
+        }
+    }
+
+    pub(super) const fn highest(&self) -> Tick {
+        self.highest
+    }
+
+    pub(super) fn body_bytes(&self) -> usize {
+        let copies = self.proposed.iter().filter_map(|version| self.answers.copy(*version));
+        copies.flat_map(|copy| &copy.bodies).map(|(_, body)| body.len()).sum()
+    }
+
+    fn current(&mut self, null: &Record) -> Current {
+        self.answers.merge(RecordCopy {
+            record: null.clone(),
+            bodies: Vec::new(),
+        });
+        self.answers.current(&self.asked, &mut self.next)
+    }
+
+    /// The current version, for a write that [`Self::suffice_for`] has allowed.
+    fn current_rank(&mut self, null: &Record) -> Option<VersionRank> {
+        match self.current(null) {
+            Current::Known(rank) => rank,
+            Current::Unconfirmed(_) | Current::Hidden => None,
+        }
+    }
+
+    /// Whether enough is known to decide a write.
+    pub(super) fn suffice_for(&mut self, write: &RoundWrite, null: &Record) -> bool {
+        !self.lacks_inherited && (!write.depends_on_current() || matches!(self.current(null), Current::Known(_)))
+    }
+
+    /// The question to prepare with again, if the round would otherwise be incomplete or decide nothing.
+    pub(super) fn missing(&self, has_decided: bool) -> Option<VersionQuestion> {
+        (self.lacks_inherited || !has_decided && self.next != self.asked).then(|| self.next.clone())
+    }
+
+    /// The dot of the version that an earlier attempt at this put has made.
+    pub(super) fn earlier_attempt(&mut self, write: &RoundWrite) -> Option<Dot> {
+        let record = self.answers.record(write.version).filter(|_| write.put.is_shown())?;
+        let dot = record
+            .shown()
+            .map_or(record.context().highest_dot(), |sibling| sibling.dot);
+        self.propose_if_stale(write.version);
+        Some(dot)
+    }
+
+    /// Fails a removal or an amendment whose version the homes lack, while stand-ins may have it (rule V8).
+    pub(super) fn refuse_if_only_hinted(
+        &self,
+        step: &CoordinatorStep<'_>,
+        write: &RoundWrite,
+        null: &Record,
+    ) -> Result<(), WriteFault> {
+        let record = self.answers.record(write.version);
+        let is_missing = match &write.put.value {
+            _ if write.intent == Intent::AbortUpload || step.is_planted(Planted::UnreadVersionRemoved) => false,
+            PutValue::Amendment(amendment) if write.version.is_null() => null.find_request(amendment.sibling).is_none(),
+            // A hint of the locked put would win against a plain removal, too.
+            PutValue::Removal { .. } if !write.version.is_null() => record
+                .and_then(Record::newest)
+                .is_none_or(|held| held.dot == Dot::default()),
+            PutValue::Amendment(_) => record.is_none(),
+            _ => false,
+        };
+        let partition = || step.buckets().place(&write.put.settings, &write.put.key).partition;
+        let has_hints =
+            |of| step.hints().index().are_of(of) || step.membership().gossip.hint_holders(of).next().is_some();
+        if is_missing && write.put.settings.sloppy && has_hints(partition()) {
+            return Err(WriteFault::Unavailable {
+                needed: 1,
+                reached: 0,
+                down: Vec::new(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Tests the condition of a put, a deletion or an expiry.
+    pub(super) fn check(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
+        if !write.depends_on_current() {
+            return write.check(null);
+        }
+        let current = self.current_rank(null);
+        let version = current.map_or(VersionId::NULL, |rank| rank.version);
+        for judged in self.asked.skipped.clone().into_iter().chain([version]) {
+            self.propose_if_stale(judged);
+        }
+        let mut found = self.answers.copy(version).cloned().unwrap_or_default();
+        if matches!(write.put.value, PutValue::ExpiryMarker { above, .. } if Some(above) != current) {
+            return Err(Unmet::OtherObject);
+        }
+        write.check(&found.record)?;
+        // The second pass of its put could otherwise lift the version above the one that replaces it.
+        let may_rise = |sibling: &&Sibling| sibling.dot.actor != ROUND_ACTOR && !sibling.content.revision.is_found;
+        if let Some(request) = found.record.shown().filter(may_rise).map(|sibling| sibling.request)
+            && let Some(content) = found.record.content_mut(request)
+            && !version.is_null()
+            && !step.is_planted(Planted::FoundVersionRises)
+        {
+            content.revision.is_found = true;
+            self.propose(found);
+        }
+        Ok(())
+    }
+
+    /// Adds the new version of a write, and returns its dot.
+    pub(super) fn put(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, dot: Dot) -> Dot {
+        let dot = fixed_dot(step, &write.put.value).unwrap_or(dot);
+        let sibling = Sibling {
+            dot,
+            request: write.request,
+            content: write.content.clone(),
+        };
+        self.propose(RecordCopy {
+            record: Record::of_version(write.version, sibling),
+            bodies: Vec::from_iter((!write.body.is_empty()).then(|| (dot, write.body.clone()))),
+        });
+        dot
+    }
+
+    /// Removes a version that the round has read, unless its lock forbids that. The removal of one that it has
+    /// not read would win against a locked put that stand-ins hold.
+    pub(super) fn remove(
+        &mut self,
+        step: &CoordinatorStep<'_>,
+        write: &RoundWrite,
+        bypasses_governance: bool,
+        dot: Dot,
+    ) -> Result<Dot, Unmet> {
+        self.propose_if_stale(write.version);
+        let record = self.answers.record(write.version).cloned().unwrap_or_default();
+        write.check(&record)?;
+        match record.shown() {
+            Some(held)
+                if !held
+                    .content
+                    .lock()
+                    .allows_removal(self.earliest_ms, bypasses_governance) =>
+            {
+                return Err(Unmet::Locked);
+            }
+            None if !step.is_planted(Planted::UnreadVersionRemoved) => {}
+            _ => self.propose(RecordCopy {
+                record: Record::of_version(write.version, Sibling::removal(dot)),
+                bodies: Vec::new(),
+            }),
+        }
+        Ok(dot)
+    }
+
+    /// Amends a sibling of the null version, or another version.
+    pub(super) fn amend(&mut self, amendment: &Amendment, null: &mut RecordCopy) -> Result<(), Unmet> {
+        let version = amendment.version;
+        self.propose_if_stale(version);
+        let mut other = (!version.is_null()).then(|| self.answers.copy(version).cloned().unwrap_or_default());
+        let record = &mut other.as_mut().unwrap_or(null).record;
+        let content = record
+            .content_mut(amendment.sibling)
+            .filter(|content| !content.is_deletion());
+        amendment.apply(content.ok_or(Unmet::NoObject)?, self.earliest_ms)?;
+        other.into_iter().for_each(|copy| self.propose(copy));
+        Ok(())
+    }
+
+    /// Completes a proposal. Each of its versions is named by a receipt, so that later rounds pass it on.
+    pub(super) fn add_to(self, proposal: &mut Proposal) {
+        for version in self.proposed {
+            let Some(copy) = self.answers.copy(version) else {
+                continue;
+            };
+            proposal.versions.push(copy.clone());
+            if proposal.receipts.iter().all(|receipt| receipt.version != Some(version)) {
+                proposal.receipts.push(Receipt {
+                    request: RequestId(version.0),
+                    fingerprint: 0,
+                    outcome: Ok(Tick(0)),
+                    version: Some(version),
+                });
+            }
+        }
+    }
+}

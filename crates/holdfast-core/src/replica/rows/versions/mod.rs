@@ -1,0 +1,316 @@
+//! The index of versions (rules V3, V5): rows that each node derives from its own records, in the same batch,
+//! and never sends. It spares gets and listings a scan over the versions of a key.
+//!
+//! | tag | a row for | the key goes on with | value |
+//! |---|---|---|---|
+//! | `NEWEST` | each key with versions | | a [`NewestRow`] |
+//! | `ORDER` | each version that is not removed | its rank, inverted | its record |
+//! | `PART_NAMES` | each part that a version names | the part, the version | nothing |
+//!
+//! This file keeps the rows up to date. `show.rs` answers gets and rounds from them, `walk.rs` listings, and
+//! `rebuild.rs` derives them anew where they are damaged. The null version is not in the index, because a bucket
+//! has it before it has versioning.
+
+pub(crate) mod rebuild;
+pub(crate) mod show;
+pub(crate) mod walk;
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+use crate::replica::rows::Rows;
+use crate::replica::rows::held::{Held, RowSource};
+use crate::replica::step::Step;
+use crate::types::content::BodyForm;
+use crate::types::ids::{Dot, PartId, VersionId};
+use crate::types::place::{Place, after_key, after_prefix};
+use crate::types::planted::Planted;
+use crate::types::record::Record;
+use crate::types::storage::{Batch, ReadError, Space, Visit};
+use crate::types::version::VersionRank;
+use crate::wire::format::encoded::EncodedRecord;
+use crate::wire::format::rows::{decode, decode_manifest, encode};
+use crate::wire::format::versions::{NewestRow, decode_ranked};
+use crate::wire::load::{Load, RowLoader};
+
+const NEWEST: u8 = 1;
+const ORDER: u8 = 2;
+const PART_NAMES: u8 = 3;
+
+fn order_key(place: &Place, VersionRank { dot, version }: VersionRank) -> Vec<u8> {
+    let mut key = place.tagged_key(ORDER);
+    for number in [dot.tick.0, dot.actor.0, dot.life.0] {
+        key.extend_from_slice(&(!number).to_be_bytes());
+    }
+    key.extend_from_slice(&(!version.0).to_be_bytes());
+    key
+}
+
+fn part_prefix(place: &Place, part: PartId) -> Vec<u8> {
+    [&place.tagged_key(PART_NAMES)[..], &part.0.to_be_bytes()].concat()
+}
+
+fn part_key(place: &Place, part: PartId) -> Vec<u8> {
+    [&part_prefix(place, part)[..], &place.version.0.to_be_bytes()].concat()
+}
+
+fn encode_newest(row: &NewestRow) -> Bytes {
+    let record_bytes = row.newest.as_ref().map_or(0, |record| record.as_bytes().len());
+    encode(row, 40 + record_bytes).into()
+}
+
+fn decode_newest(row: &[u8]) -> Result<NewestRow, ReadError> {
+    decode("newest version", row).map_err(|_| ReadError::Corrupt)
+}
+
+fn read_newest(source: &mut impl RowSource, held: Held, place: &Place) -> Result<NewestRow, ReadError> {
+    let row = source.row(held.index(), place.tagged_key(NEWEST))?;
+    row.map_or_else(|| Ok(NewestRow::default()), |row| decode_newest(&row))
+}
+
+/// The newest version below a rank that is not skipped. The search begins there, and not at the top, because
+/// removed rows slow a scan down until they are compacted.
+fn next_below(
+    source: &mut impl RowSource,
+    held: Held,
+    place: &Place,
+    rank: VersionRank,
+    skipped: &[VersionId],
+) -> Result<Option<EncodedRecord>, ReadError> {
+    let (from, to) = (
+        after_key(&order_key(place, rank)),
+        after_prefix(place.tagged_key(ORDER)),
+    );
+    let mut found = None;
+    source.scan(held.index(), &from, &to, &mut |_, row| match decode_ranked(row) {
+        Ok(record) if skipped.contains(&record.version()) => Visit::Next,
+        read => {
+            found = Some(read.map_err(|_| ReadError::Corrupt));
+            Visit::Stop
+        }
+    })?;
+    found.transpose()
+}
+
+/// The dot of a version's body, if that is a manifest.
+fn manifest_dot(record: Option<&Record>) -> Option<Dot> {
+    let sibling = record?.newest()?;
+    matches!(sibling.content.body, BodyForm::Manifest { .. }).then_some(sibling.dot)
+}
+
+/// The parts that a version names. Its manifest is one of `bodies`, or on the disk.
+fn parts_of(
+    source: &mut impl RowSource,
+    place: &Place,
+    record: Option<&Record>,
+    bodies: &[(Dot, Bytes)],
+) -> Result<Vec<PartId>, ReadError> {
+    let Some(dot) = manifest_dot(record) else {
+        return Ok(Vec::new());
+    };
+    let row = match bodies.iter().find(|(own, _)| *own == dot) {
+        Some((_, row)) => Some(row.clone()),
+        None => source.row(Space::Bodies, place.body_key(dot))?,
+    };
+    let manifest = row
+        .and_then(|row| decode_manifest(row).ok())
+        .ok_or(ReadError::Corrupt)?;
+    Ok(manifest.parts.iter().map(|part| part.id).collect())
+}
+
+/// The record of a version that a batch writes or removes.
+#[derive(Clone, Copy)]
+pub(in crate::replica) struct IndexChange<'a> {
+    pub(in crate::replica) held: Held,
+    pub(in crate::replica) place: &'a Place,
+    /// `None`: the row is removed.
+    pub(in crate::replica) after: Option<&'a Record>,
+    /// The body rows that the batch adds.
+    pub(in crate::replica) bodies: &'a [(Dot, Bytes)],
+}
+
+impl IndexChange<'_> {
+    /// The rows that change, if all that they follow from can be read.
+    fn rows(&self, source: &mut impl RowSource, before: Option<&Record>) -> Result<Batch, ReadError> {
+        let Self { held, place, after, .. } = *self;
+        let (space, mut batch) = (held.index(), Batch::default());
+        let mut row = read_newest(source, held, place)?;
+        row.records = (row.records + u64::from(after.is_some())).saturating_sub(before.is_some().into());
+        row.highest = row
+            .highest
+            .max(after.map(|record| record.context().highest_dot()).unwrap_or_default());
+        let (old, new) = (before.and_then(Record::rank), after.and_then(Record::rank));
+        if let Some(old) = old.filter(|_| old != new) {
+            batch.remove(space, order_key(place, old));
+            if new < Some(old) && row.newest.as_ref().and_then(EncodedRecord::rank) == Some(old) {
+                row.newest = next_below(source, held, place, old, &[])?;
+            }
+        }
+        if let Some((rank, record)) = new.zip(after) {
+            let record = EncodedRecord::of(record);
+            batch.put(space, order_key(place, rank), record.to_bytes());
+            if new >= row.newest.as_ref().and_then(EncodedRecord::rank) {
+                row.newest = Some(record);
+            }
+        }
+        let newest = (row.records > 0).then(|| encode_newest(&row));
+        batch.changes.push((space, place.tagged_key(NEWEST), newest));
+        // Hints need no names of parts, because no garbage is collected in a partition that has any (rule G1).
+        if held == Held::AsHome && manifest_dot(before) != manifest_dot(after) {
+            for part in parts_of(source, place, before, &[])? {
+                batch.remove(space, part_key(place, part));
+            }
+            for part in parts_of(source, place, after, self.bodies)? {
+                batch.put(space, part_key(place, part), Bytes::new());
+            }
+        }
+        Ok(batch)
+    }
+}
+
+impl Rows<'_> {
+    /// Adds to a batch how the index changes with a record. The batch must change no other version of the key.
+    pub(in crate::replica) fn index_version(
+        &self,
+        change: IndexChange<'_>,
+        before: Result<Option<&Record>, ReadError>,
+        batch: &mut Batch,
+    ) -> Result<(), ReadError> {
+        if change.place.version.is_null() {
+            return Ok(());
+        }
+        let storage = self.io().storage();
+        let rows = match before.and_then(|before| change.rows(&mut { storage }, before)) {
+            Err(ReadError::Corrupt) => rebuild::corrections(storage, change.held, change.place, Some(change))?,
+            rows => rows?,
+        };
+        batch.changes.extend(rows.changes);
+        Ok(())
+    }
+
+    /// Adds to a batch that removes the row of a record how the index changes with it.
+    pub(in crate::replica) fn remove_from_index(
+        &self,
+        held: Held,
+        place: &Place,
+        batch: &mut Batch,
+    ) -> Result<(), ReadError> {
+        if place.version.is_null() {
+            return Ok(());
+        }
+        let before = held.read(&mut self.io().storage(), place);
+        let change = IndexChange {
+            held,
+            place,
+            after: None,
+            bodies: &[],
+        };
+        self.index_version(
+            change,
+            before.as_ref().map(Option::as_ref).map_err(|error| *error),
+            batch,
+        )
+    }
+
+    /// The highest dot that a write of this record must lie above in order to be the current version (rule V3).
+    /// The null version's own dots are left to its context (rule D4).
+    pub(crate) fn highest_dot(&self, held: Held, place: &Place) -> Result<Dot, ReadError> {
+        let source = &mut self.io().storage();
+        let row = read_newest(source, held, place)?;
+        let mut highest = row.highest;
+        if self.is_planted(Planted::RemovedTicksForgotten) {
+            highest = row
+                .newest
+                .and_then(|record| record.rank())
+                .map(|rank| rank.dot)
+                .unwrap_or_default();
+        }
+        if !place.version.is_null()
+            && let Some(null) = held.read(source, &place.of_key())?
+        {
+            highest = highest.max(null.context().highest_dot());
+        }
+        Ok(highest)
+    }
+
+    /// [`Self::highest_dot`], which also begins the repair of what it cannot read.
+    pub(crate) fn highest_dot_or_repair(&mut self, held: Held, place: &Place) -> Result<Dot, ReadError> {
+        self.highest_dot(held, place).or_else(|error| {
+            if error == ReadError::Corrupt {
+                self.rebuild_index(held, place);
+                self.io_mut().follow_ups.read_repairs.push(place.of_key());
+            }
+            self.highest_dot(held, place)
+        })
+    }
+
+    /// Those of these parts that a version of the key names (rule V5). A row that cannot be read names its part.
+    pub(in crate::replica) fn named_by_versions(&self, place: &Place, parts: &[PartId]) -> Vec<PartId> {
+        if self.is_planted(Planted::VersionPartsUnnamed) {
+            return Vec::new();
+        }
+        named_parts(&mut self.io().storage(), place, parts)
+    }
+}
+
+fn named_parts(source: &mut impl RowSource, place: &Place, parts: &[PartId]) -> Vec<PartId> {
+    if source.row(Space::Versions, place.tagged_key(NEWEST)) == Ok(None) {
+        return Vec::new();
+    }
+    let is_named = |part: &PartId| {
+        let (from, mut is_named) = (part_prefix(place, *part), false);
+        let scanned = source.scan(Space::Versions, &from, &after_prefix(from.clone()), &mut |_, _| {
+            is_named = true;
+            Visit::Stop
+        });
+        is_named || scanned.is_err()
+    };
+    parts.iter().copied().filter(is_named).collect()
+}
+
+/// Loads what [`Rows::highest_dot`] and [`Rows::index_version`] read, for a home and for a stand-in.
+pub(in crate::replica) fn load_index(mut loader: &mut dyn RowLoader, place: &Place) {
+    for held in [Held::AsHome, Held::AsStandIn] {
+        let newest = read_newest(&mut loader, held, place)
+            .ok()
+            .and_then(|row| row.newest?.rank());
+        if let Some(rank) = newest.filter(|rank| rank.version == place.version) {
+            let _ = next_below(&mut loader, held, place, rank, &[]);
+        }
+        if !place.version.is_null() {
+            RowLoader::row(loader, held.records(), place.of_key().row_key());
+        }
+    }
+}
+
+impl Load {
+    /// See [`load_index`].
+    pub(crate) fn index(place: &Place) -> Self {
+        let place = place.clone();
+        Self::scan(move |loader| load_index(loader, &place))
+    }
+
+    /// What a write reads in addition to its key's rows if it must become the current version. The load of a
+    /// version with an id has that already.
+    pub(crate) fn for_current(place: &Place, becomes_current: bool) -> Self {
+        if becomes_current && place.version.is_null() {
+            Self::index(place)
+        } else {
+            Self::NONE
+        }
+    }
+
+    /// What a step reads of the index that changes several versions of a key: each change may make another one the newest.
+    pub(crate) fn index_for_changes(held: Held, place: &Place, changes: usize) -> Self {
+        if changes < 2 {
+            return Self::NONE;
+        }
+        let from = place.tagged_key(ORDER);
+        Self::range(held.index(), &from, &after_prefix(from.clone()), changes + 1)
+    }
+
+    /// What [`Rows::named_by_versions`] reads.
+    pub(in crate::replica) fn part_names(place: Place, parts: Vec<PartId>) -> Self {
+        Self::scan(move |mut loader| drop(named_parts(&mut loader, &place, &parts)))
+    }
+}

@@ -1,0 +1,130 @@
+//! Answers a [`VersionQuestion`] about one key, for a get, a round or a listing (rule V3).
+
+use alloc::vec::Vec;
+
+use crate::replica::rows::Rows;
+use crate::replica::rows::copies::wanted_siblings;
+use crate::replica::rows::held::{Held, RowSource};
+use crate::replica::rows::versions::{next_below, read_newest};
+use crate::replica::step::Step;
+use crate::types::codec::Encoder;
+use crate::types::fingerprint::Digest;
+use crate::types::ids::VersionId;
+use crate::types::place::Place;
+use crate::types::storage::ReadError;
+use crate::types::version::VersionQuestion;
+use crate::wire::format::field::Field;
+use crate::wire::format::record::bytes_digest;
+use crate::wire::load::Load;
+use crate::wire::message::{RecordCopy, VersionsHeld};
+use crate::wire::request::WantedBodies;
+
+/// A read of a key's versions.
+#[derive(Clone)]
+pub(crate) struct VersionsRead {
+    pub(crate) held: Held,
+    pub(crate) place: Place,
+    pub(crate) question: VersionQuestion,
+    /// [`WantedBodies::Newest`] is that of the version that this node takes for the current one.
+    pub(crate) bodies: WantedBodies,
+    /// The digest of what the asking node holds. If it is the same here, nothing is shown.
+    pub(crate) known: Option<Digest>,
+    /// A round reads the null version apart.
+    pub(crate) shows_null: bool,
+}
+
+/// An error, and the version whose rows caused it. `None`: it was the index.
+type Unreadable = (ReadError, Option<VersionId>);
+
+impl VersionsHeld {
+    /// Equal for nodes that show the same records.
+    pub(crate) fn digest(&self) -> Digest {
+        let mut bytes = Encoder::with_capacity(512);
+        self.newest.write(&mut bytes);
+        self.copies.iter().for_each(|copy| copy.record.write(&mut bytes));
+        bytes_digest(bytes.as_slice())
+    }
+}
+
+impl VersionsRead {
+    pub(crate) fn load(self) -> Load {
+        Load::scan(move |mut loader| drop(self.read(&mut loader)))
+    }
+
+    fn read(&self, source: &mut impl RowSource) -> Result<Option<VersionsHeld>, Unreadable> {
+        let mut shown = self.read_records(source)?;
+        if self.known.is_some_and(|known| known == shown.digest()) {
+            return Ok(None);
+        }
+        let current = shown.copies.iter().filter_map(|copy| copy.record.rank()).max();
+        for RecordCopy { record, bodies } in &mut shown.copies {
+            let (place, version) = (&self.place, record.version());
+            if self.bodies == WantedBodies::Newest && record.rank() != current {
+                continue;
+            }
+            for sibling in wanted_siblings(record, self.bodies) {
+                if sibling.content.body_length().is_some() {
+                    let row = source.row(self.held.bodies(), place.of_version(version).body_key(sibling.dot));
+                    let row = row.and_then(|row| row.ok_or(ReadError::Corrupt));
+                    bodies.push((sibling.dot, row.map_err(|error| (error, Some(version)))?));
+                }
+            }
+        }
+        Ok(Some(shown))
+    }
+
+    fn read_records(&self, source: &mut impl RowSource) -> Result<VersionsHeld, Unreadable> {
+        let Self {
+            held, place, question, ..
+        } = self;
+        let row = read_newest(source, *held, place).map_err(|error| (error, None))?;
+        let newest = match row.newest.as_ref().and_then(|record| record.rank()) {
+            Some(rank) if question.skipped.contains(&rank.version) => {
+                next_below(source, *held, place, rank, &question.skipped).map_err(|error| (error, None))?
+            }
+            _ => row.newest,
+        };
+        let mut shown = VersionsHeld {
+            highest: row.highest.tick,
+            newest: newest.as_ref().map(|record| record.version()),
+            copies: Vec::new(),
+        };
+        let mut records = Vec::from_iter(newest.map(|record| record.decode()));
+        let asked = question
+            .asked
+            .iter()
+            .copied()
+            .filter(|version| Some(*version) != shown.newest);
+        for version in asked.chain(self.shows_null.then_some(VersionId::NULL)) {
+            let record = held.read(source, &place.of_version(version));
+            records.extend(record.map_err(|error| (error, Some(version)))?);
+        }
+        let copies = records.into_iter().map(|record| RecordCopy {
+            record,
+            bodies: Vec::new(),
+        });
+        shown.copies.extend(copies);
+        Ok(shown)
+    }
+}
+
+impl Rows<'_> {
+    /// What this node holds of a key's versions. `None`: it has the digest that the read names. Damage
+    /// that it meets is repaired.
+    pub(crate) fn show_versions(&mut self, read: &VersionsRead) -> Result<Option<VersionsHeld>, ReadError> {
+        let mut shown = read.read(&mut self.io().storage());
+        if shown == Err((ReadError::Corrupt, None)) {
+            self.rebuild_index(read.held, &read.place);
+            shown = read.read(&mut self.io().storage());
+        }
+        shown.map_err(|(error, version)| {
+            if let (ReadError::Corrupt, Some(version), Held::AsHome) = (error, version, read.held) {
+                self.io_mut()
+                    .follow_ups
+                    .read_repairs
+                    .push(read.place.of_version(version));
+            }
+            error
+        })
+    }
+}

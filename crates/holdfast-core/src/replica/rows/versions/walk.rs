@@ -1,0 +1,257 @@
+//! Walks one index shard of a bucket with versions (rules Q4, V3): the null versions and the index of the
+//! others, side by side.
+
+use alloc::collections::VecDeque;
+use alloc::string::String;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::cmp::Reverse;
+
+use crate::replica::rows::Rows;
+use crate::replica::rows::held::{Held, RowSource};
+use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text, group_of};
+use crate::replica::rows::versions::{NEWEST, ORDER, decode_newest, order_key};
+use crate::replica::step::Step;
+use crate::types::ids::VersionId;
+use crate::types::place::{Place, SHARD_PREFIX_BYTES, after_key, seek_key};
+use crate::types::storage::{ReadError, Space, Storage, Visit};
+use crate::types::version::VersionRank;
+use crate::wire::format::encoded::EncodedRecord;
+use crate::wire::format::versions::decode_ranked;
+use crate::wire::load::RowLoader;
+use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd, WalkKind, WalkPosition};
+
+/// Rows that are read at first after a seek. One is usually enough to show that a group is live.
+const ROWS_AFTER_SEEK: usize = 2;
+
+/// The most rows that one scan reads.
+const ROWS_AT_ONCE_MAX: usize = 1_024;
+
+/// The records of a walk, and how far it came.
+type WalkedRows = (Vec<(String, EncodedRecord)>, WalkEnd);
+
+/// A row of a key, with its record if that is a value or a marker.
+struct ScannedVersion {
+    key: String,
+    shown: Option<(VersionRank, EncodedRecord)>,
+}
+
+impl ScannedVersion {
+    fn rank(&self) -> Option<VersionRank> {
+        self.shown.as_ref().map(|(rank, _)| *rank)
+    }
+
+    fn position(&self, kind: WalkKind) -> WalkPosition<'_> {
+        (&self.key, Reverse(self.rank().filter(|_| kind == WalkKind::Versions)))
+    }
+}
+
+/// One of the two ranges of a walk. A scan cannot pause, so it reads ahead, more each time.
+struct Feed {
+    held: Held,
+    /// The tag of the index. `None`: the null versions.
+    tag: Option<u8>,
+    /// The rows that have not been read yet.
+    range: WalkRange,
+    rows: VecDeque<ScannedVersion>,
+    rows_at_once: usize,
+}
+
+/// Inserts the tag of the index into the key of a null version's row.
+fn tagged(tag: Option<u8>, mut key: Vec<u8>) -> Vec<u8> {
+    key.splice(SHARD_PREFIX_BYTES..SHARD_PREFIX_BYTES, tag);
+    key
+}
+
+impl Feed {
+    fn new(held: Held, tag: Option<u8>, range: &WalkRange, walk: &ShardWalk) -> Self {
+        let is_grouped = !walk.delimiter.is_empty();
+        Self {
+            held,
+            tag,
+            range: WalkRange {
+                from: tagged(tag, range.from.clone()),
+                to: tagged(tag, range.to.clone()),
+            },
+            rows: VecDeque::new(),
+            rows_at_once: if is_grouped {
+                ROWS_AFTER_SEEK
+            } else {
+                walk.live_max as usize + 1
+            },
+        }
+    }
+
+    const fn space(&self) -> Space {
+        if self.tag.is_some() {
+            self.held.index()
+        } else {
+            self.held.records()
+        }
+    }
+
+    fn parse(&self, key: &[u8], row: &[u8]) -> Option<ScannedVersion> {
+        let (place, record) = match self.tag {
+            None => {
+                let record = Bytes::copy_from_slice(self.held.record_in(row).ok()?);
+                (Place::parse(key)?.0, Some(EncodedRecord::read_all(record).ok()?))
+            }
+            Some(NEWEST) => (Place::parse_tagged(key)?.0, decode_newest(row).ok()?.newest),
+            Some(_) => (Place::parse_tagged(key)?.0, Some(decode_ranked(row).ok()?)),
+        };
+        let shown = record.and_then(|record| Some((record.rank()?, record)));
+        Some(ScannedVersion { key: place.key, shown })
+    }
+
+    /// Reads on if no row is left.
+    fn fill(&mut self, source: &mut impl RowSource) -> Result<(), ReadError> {
+        if !self.rows.is_empty() || self.range.from >= self.range.to {
+            return Ok(());
+        }
+        let (mut rows, mut next, mut is_sound) = (VecDeque::new(), None, true);
+        source.scan(self.space(), &self.range.from, &self.range.to, &mut |key, row| {
+            let parsed = self.parse(key, row);
+            is_sound = parsed.is_some();
+            rows.extend(parsed);
+            if is_sound && rows.len() < self.rows_at_once.min(ROWS_AT_ONCE_MAX) {
+                return Visit::Next;
+            }
+            next = Some(after_key(key));
+            Visit::Stop
+        })?;
+        if !is_sound {
+            return Err(ReadError::Corrupt);
+        }
+        self.range.from = next.unwrap_or_else(|| self.range.to.clone());
+        (self.rows, self.rows_at_once) = (rows, self.rows_at_once.saturating_mul(2));
+        Ok(())
+    }
+
+    /// Skips the rest of a group. `beyond` is the first row key of a null version behind it.
+    fn skip_group(&mut self, group: &str, beyond: Option<Vec<u8>>) {
+        while self.rows.pop_front_if(|row| row.key.starts_with(group)).is_some() {}
+        let beyond = beyond.map_or_else(|| self.range.to.clone(), |key| tagged(self.tag, key));
+        if beyond > self.range.from {
+            (self.range.from, self.rows_at_once) = (beyond, ROWS_AFTER_SEEK);
+        }
+    }
+}
+
+struct VersionWalk<'a> {
+    walk: &'a ShardWalk,
+    cursor: &'a ShardCursor,
+    nulls: Feed,
+    index: Feed,
+}
+
+impl<'a> VersionWalk<'a> {
+    fn new(held: Held, walk: &'a ShardWalk, cursor: &'a ShardCursor, until: Option<&WalkEnd>) -> Self {
+        let range = WalkRange::of(walk, cursor, until);
+        let tag = if walk.kind == WalkKind::Versions { ORDER } else { NEWEST };
+        let mut index = Feed::new(held, Some(tag), &range, walk);
+        if let Some(below) = cursor.below {
+            let place = Place {
+                partition: cursor.partition,
+                bucket: walk.bucket,
+                shard: cursor.shard,
+                key: cursor.from.clone(),
+                version: VersionId::NULL,
+            };
+            index.range.from = index.range.from.max(after_key(&order_key(&place, below)));
+        }
+        Self {
+            walk,
+            cursor,
+            nulls: Feed::new(held, None, &range, walk),
+            index,
+        }
+    }
+
+    /// The next version, or in a walk of current versions the newest one of the next key.
+    fn next(&mut self, source: &mut impl RowSource) -> Result<Option<ScannedVersion>, ReadError> {
+        let (kind, cursor) = (self.walk.kind, self.cursor);
+        self.nulls.fill(source)?;
+        let is_listed = |null: &mut ScannedVersion| {
+            cursor.below.is_some() && null.key == cursor.from && null.rank() >= cursor.below
+        };
+        if self.nulls.rows.pop_front_if(is_listed).is_some() {
+            self.nulls.fill(source)?;
+        }
+        self.index.fill(source)?;
+        let (nulls, index) = (&mut self.nulls.rows, &mut self.index.rows);
+        let order = match (nulls.front(), index.front()) {
+            (Some(null), Some(other)) => null.position(kind).cmp(&other.position(kind)),
+            (null, other) => null.is_none().cmp(&other.is_none()),
+        };
+        let null = nulls.pop_front_if(|_| order.is_le());
+        let other = index.pop_front_if(|_| order.is_ge());
+        Ok(null.into_iter().chain(other).max_by_key(ScannedVersion::rank))
+    }
+
+    /// Walks as far as the walk's limits allow, or exactly up to `until`.
+    fn run(&mut self, source: &mut impl RowSource, until: Option<&WalkEnd>) -> Result<WalkedRows, ReadError> {
+        let (walk, cursor) = (self.walk, self.cursor);
+        let (mut rows, mut scanned, mut live, mut bytes) = (Vec::new(), 0, 0, 0);
+        let mut cut = None;
+        while let Some(row) = self.next(source)? {
+            if let Some(until) = until.filter(|until| !until.includes(row.position(walk.kind))) {
+                return Ok((rows, until.clone()));
+            }
+            if let Some(cut) = cut {
+                return Ok((rows, cut));
+            }
+            let record = row.shown.as_ref().map(|(_, record)| record);
+            let is_live = record.is_some_and(|record| record.is_visible() || walk.kind == WalkKind::Versions);
+            (scanned, live) = (scanned + 1, live + u32::from(is_live));
+            bytes += row.key.len() + record.map_or(0, |record| record.as_bytes().len());
+            if scanned >= walk.rows_max || bytes >= WALK_BYTES_MAX || until.is_none() && live >= walk.live_max {
+                cut = Some(WalkEnd::at(row.position(walk.kind)));
+            }
+            if let Some(group) = group_of(&row.key, &walk.prefix, &walk.delimiter).filter(|_| is_live) {
+                let beyond = after_text(group).map(|text| seek_key(cursor.partition, walk.bucket, cursor.shard, &text));
+                self.nulls.skip_group(group, beyond.clone());
+                self.index.skip_group(group, beyond);
+            }
+            rows.extend(row.shown.map(|(_, record)| (row.key, record)));
+        }
+        Ok((rows, until.cloned().unwrap_or(WalkEnd::Exhausted)))
+    }
+}
+
+/// Loads what [`Rows::walk_versions`] reads.
+pub(in crate::replica::rows) fn load_walk(
+    mut loader: &mut dyn RowLoader,
+    held: Held,
+    walk: &ShardWalk,
+    cursor: &ShardCursor,
+) {
+    let until = cursor.known.as_ref().map(|(end, _)| end);
+    let _ = VersionWalk::new(held, walk, cursor, until).run(&mut loader, until);
+}
+
+impl Rows<'_> {
+    /// Walks a shard. A damaged row of the index fails the walk, and is derived anew for the next one.
+    pub(in crate::replica::rows) fn walk_versions(
+        &mut self,
+        walk: &ShardWalk,
+        cursor: &ShardCursor,
+        until: Option<&WalkEnd>,
+    ) -> Result<WalkedRows, ReadError> {
+        let held = self.held_as(cursor.partition, walk.bucket);
+        let mut walker = VersionWalk::new(held, walk, cursor, until);
+        let walked = walker.run(&mut self.io().storage(), until);
+        if walked == Err(ReadError::Corrupt) {
+            let WalkRange { from, to } = &walker.index.range;
+            let mut first = from.clone();
+            let _ = Storage::scan(self.io().storage(), held.index(), from.min(to), to, &mut |key, _| {
+                first = after_key(key);
+                Visit::Next
+            });
+            let damaged = self.io().storage().damaged_row(held.index(), (&first).min(to), to);
+            if let Some((place, _)) = damaged.as_deref().and_then(Place::parse_tagged) {
+                self.rebuild_index(held, &place);
+            }
+        }
+        walked
+    }
+}

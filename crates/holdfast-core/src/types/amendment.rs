@@ -1,0 +1,61 @@
+//! Amendments: the only changes of a sibling after its put (rule V6).
+//!
+//! A round rewrites one stored header inside the sibling, and raises its revision. Rounds follow each
+//! other, so the higher revision contains all amendments of the lower one.
+
+use alloc::string::String;
+
+use crate::types::condition::Unmet;
+pub use crate::types::content::AmendedHeader;
+use crate::types::content::Content;
+use crate::types::ids::{RequestId, VersionId};
+use crate::types::lock::Retention;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Amendment {
+    pub version: VersionId,
+    /// The request that wrote the sibling. The null version may have been overwritten since it was read.
+    pub sibling: RequestId,
+    pub change: Change,
+    pub bypasses_governance: bool,
+    /// The change is older than any other amendment of its header, and yields to them.
+    pub only_if_unamended: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The stored form of the tags. Empty: there are none.
+    Tags(String),
+    /// The stored form of the ACL. Empty: the default.
+    Acl(String),
+    Retention(Option<Retention>),
+    LegalHold(bool),
+}
+
+impl Amendment {
+    /// Changes the content of the sibling, unless its lock forbids that at this time.
+    pub(crate) fn apply(&self, content: &mut Content, now_ms: u64) -> Result<(), Unmet> {
+        let mut lock = content.lock();
+        let (header, value) = match &self.change {
+            Change::Tags(tags) => (AmendedHeader::Tags, tags.clone()),
+            Change::Acl(acl) => (AmendedHeader::Acl, acl.clone()),
+            // Any put could replace the null version, whatever its lock says.
+            Change::Retention(_) | Change::LegalHold(_) if self.version.is_null() => return Err(Unmet::Locked),
+            Change::Retention(new) if !lock.allows_retention(*new, now_ms, self.bypasses_governance) => {
+                return Err(Unmet::Locked);
+            }
+            Change::Retention(new) => {
+                (lock.retention, lock.by_default) = (*new, None);
+                (AmendedHeader::Lock, lock.encode())
+            }
+            Change::LegalHold(is_on) => {
+                lock.legal_hold = Some(*is_on);
+                (AmendedHeader::Lock, lock.encode())
+            }
+        };
+        if !(self.only_if_unamended && content.is_amended(header)) {
+            content.amend(header, &value);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! The order of a key's versions, and what a coordinator asks about them (rule V3).
+
+use alloc::vec::Vec;
+
+use crate::types::ids::{Dot, VersionId};
+
+/// Where a version stands among those of its key. A higher rank is newer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct VersionRank {
+    pub dot: Dot,
+    pub version: VersionId,
+}
+
+impl VersionRank {
+    /// The dot of a job's marker, which sorts right above this version. With the next tick it would hide a
+    /// put that has taken the same tick (rule V9).
+    #[must_use]
+    pub const fn dot_right_above(self) -> Dot {
+        Dot {
+            life: self.dot.life.next(),
+            ..self.dot
+        }
+    }
+}
+
+/// Which versions of a key a node shows, in addition to its null version and its newest one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VersionQuestion {
+    /// The node shows what it holds of these, a removal too.
+    pub asked: Vec<VersionId>,
+    /// Those of `asked` that do not count as its newest, because another node knows better.
+    pub skipped: Vec<VersionId>,
+}
+
+impl VersionQuestion {
+    /// Whether every answer shows what its node holds of this version.
+    pub(crate) fn asks(&self, version: VersionId) -> bool {
+        version.is_null() || self.asked.contains(&version)
+    }
+
+    pub(crate) fn ask(&mut self, version: VersionId) {
+        if !self.asks(version) {
+            self.asked.push(version);
+        }
+    }
+
+    pub(crate) fn skip(&mut self, version: VersionId) {
+        self.ask(version);
+        if !self.skipped.contains(&version) {
+            self.skipped.push(version);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Versions, locks and amendments as bytes. All are of format level 5.
+
+use bytes::Bytes;
+
+use crate::types::amendment::{Amendment, Change};
+use crate::types::bucket::{AttributeStore, BucketVersions};
+use crate::types::codec::{DecodeError, Decoder, Encoder};
+use crate::types::ids::Dot;
+use crate::types::lock::{DefaultRetention, Retention, RetentionMode, RetentionPeriod};
+use crate::types::version::{VersionQuestion, VersionRank};
+use crate::wire::format::encoded::EncodedRecord;
+use crate::wire::format::field::{Field, in_order};
+use crate::wire::format::limit::HEADER_BYTES_MAX;
+use crate::wire::message::VersionsHeld;
+
+/// The first row of a key in the index of versions (rule V3).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NewestRow {
+    /// How many versions with an id the key has, removed ones included. The row goes with the last.
+    pub records: u64,
+    /// The highest dot that any of them has had.
+    pub highest: Dot,
+    /// The record of the newest one that is not removed.
+    pub newest: Option<EncodedRecord>,
+}
+
+in_order! {
+    NewestRow, 33: records, highest, newest;
+    VersionRank, 40: dot, version;
+    VersionQuestion, 2: asked, skipped;
+    VersionsHeld, 10: highest, newest, copies;
+    Amendment, 36: version, sibling, change, bypasses_governance, only_if_unamended;
+    Retention, 9: mode, until_ms;
+    DefaultRetention, 6: mode, period;
+    BucketVersions, 10: changed_in, default_retention, attributes;
+}
+
+/// Reads a row of the index that is one record.
+pub(crate) fn decode_ranked(row: &[u8]) -> Result<EncodedRecord, DecodeError> {
+    EncodedRecord::read_all(Bytes::copy_from_slice(row))
+}
+
+impl Field for RetentionMode {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        to.flag(*self == Self::Compliance);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let is_compliance = from.flag("mode of retention")?;
+        Ok(if is_compliance {
+            Self::Compliance
+        } else {
+            Self::Governance
+        })
+    }
+}
+
+impl Field for RetentionPeriod {
+    const BYTES_MIN: usize = 5;
+
+    fn write(&self, to: &mut Encoder) {
+        let (Self::Days(count) | Self::Years(count)) = self;
+        to.flag(matches!(self, Self::Years(_)));
+        to.u32(*count);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let unit = if from.flag("unit of retention")? {
+            Self::Years
+        } else {
+            Self::Days
+        };
+        from.u32().map(unit)
+    }
+}
+
+impl Field for AttributeStore {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        match self {
+            Self::Beside => to.u8(0),
+            Self::Moving { since_ms } | Self::Moved { since_ms } => {
+                to.u8(if matches!(self, Self::Moving { .. }) { 1 } else { 2 });
+                to.u64(*since_ms);
+            }
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            0 => Ok(Self::Beside),
+            1 => Ok(Self::Moving { since_ms: from.u64()? }),
+            2 => Ok(Self::Moved { since_ms: from.u64()? }),
+            tag => Err(DecodeError::BadTag {
+                what: "store of attributes",
+                tag,
+            }),
+        }
+    }
+}
+
+impl Field for Change {
+    const BYTES_MIN: usize = 2;
+
+    fn write(&self, to: &mut Encoder) {
+        match self {
+            Self::Tags(value) | Self::Acl(value) => {
+                to.flag(matches!(self, Self::Acl(_)));
+                to.str(value);
+            }
+            Self::Retention(retention) => {
+                to.u8(2);
+                retention.write(to);
+            }
+            Self::LegalHold(is_on) => {
+                to.u8(3);
+                to.flag(*is_on);
+            }
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            0 => from.str("tags", HEADER_BYTES_MAX).map(Self::Tags),
+            1 => from.str("ACL", HEADER_BYTES_MAX).map(Self::Acl),
+            2 => Field::read(from).map(Self::Retention),
+            3 => from.flag("legal hold").map(Self::LegalHold),
+            tag => Err(DecodeError::BadTag { what: "amendment", tag }),
+        }
+    }
+}
