@@ -18,8 +18,7 @@ from s3_wire import CUSTOMER_KEY, Client
 # Each of these asks for a feature that Holdfast lacks, as headers or as fields of a form.
 MISSING_FEATURES = [
     {"x-amz-server-side-encryption": "aws:kms:dsse"},
-    {"x-amz-object-lock-legal-hold": "ON"},
-    {"x-amz-object-lock-mode": "COMPLIANCE", "x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"},
+    {"x-amz-object-lock-event-hold": "ON"},
     {"x-amz-storage-class": "GLACIER"},
 ]
 # What a write asks for, what a read must send, and a header by which the answer shows the effect.

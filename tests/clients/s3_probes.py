@@ -25,6 +25,11 @@ ACL = {f"{GRANT}/Grantee/URI": f"{GROUPS}/s3/LogDelivery", f"{GRANT}/Permission"
 CORS_RULE, WEBSITE = "/CORSConfiguration/CORSRule", "/WebsiteConfiguration"
 TAG, LIFECYCLE_RULE, SSE = "/Tagging/TagSet/Tag", "/LifecycleConfiguration/Rule", "x-amz-server-side-encryption"
 CIPHER_RULE = "/ServerSideEncryptionConfiguration/Rule"
+# As the key of a probe, this stands for an object under governance retention, in a bucket with object lock.
+LOCKED = "(locked)"
+LOCK, UNTIL, SOONER = "x-amz-object-lock", "2099-01-01T00:00:00.000Z", "2098-01-01T00:00:00.000Z"
+RETENTION = {f"{LOCK}-mode": "GOVERNANCE", f"{LOCK}-retain-until-date": UNTIL}
+DEFAULT_RETENTION = "/ObjectLockConfiguration/Rule/DefaultRetention"
 
 # What an operation needs to succeed, beside the inputs that the model requires.
 BASE_INPUTS: dict[str, Inputs] = {
@@ -46,6 +51,10 @@ BASE_INPUTS: dict[str, Inputs] = {
     "PutBucketNotificationConfiguration": {"/NotificationConfiguration": ""},
     "PutBucketLogging": {"/BucketLoggingStatus": ""},
     "PutBucketRequestPayment": {"/RequestPaymentConfiguration/Payer": "BucketOwner"},
+    "PutBucketVersioning": {"/VersioningConfiguration/Status": "Enabled"},
+    "PutObjectLockConfiguration": {"/ObjectLockConfiguration/ObjectLockEnabled": "Enabled"},
+    "PutObjectRetention": {"/Retention/Mode": "GOVERNANCE", "/Retention/RetainUntilDate": UNTIL},
+    "PutObjectLegalHold": {"/LegalHold/Status": "OFF"},
     "ListDirectoryBuckets": {"?max-directory-buckets": "1"},
 }
 # Values for the inputs whose type does not say what is valid. `Scene` fills in the braces.
@@ -224,10 +233,40 @@ for _name, _value in _source_key.items():
     PROBES[_name] = [Probe(_value, r"\A200", _others | {"x-amz-copy-source": "model/source-locked"})]
 for _name in ("ObjectTagging", *(f"Bucket{kind}" for kind in ("Tagging", "LifecycleConfiguration", "Encryption", "NotificationConfiguration", "Logging", "RequestPayment"))):
     PROBES[f"Put{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
+# test_versions.py shows more of what these do.
+for _name in ("PutBucketVersioning", "PutObjectLockConfiguration", "PutObjectRetention", "PutObjectLegalHold"):
+    PROBES[f"{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
+for _name, _given in {
+    "DeleteObject": {"?versionId": "{version}"},
+    "DeleteObjects": {"/Delete/Object/VersionId": "{version}"},
+    "PutObjectRetention": {"/Retention/RetainUntilDate": SOONER},
+}.items():
+    PROBES[f"{_name} x-amz-bypass-governance-retention"] = [
+        Probe("true", r"\A20(?!.*AccessDenied)", _given, key=LOCKED),
+        Probe("false", "protected by object lock", _given, "true", LOCKED),
+    ]
+for _values, _header, _element, _given in (
+    (("GOVERNANCE", "COMPLIANCE"), f"{LOCK}-mode", "/Retention/Mode", RETENTION),
+    (("ON", "OFF"), f"{LOCK}-legal-hold", "/LegalHold/Status", {}),
+    (("2100-01-01T00:00:00.000Z", UNTIL), f"{LOCK}-retain-until-date", "/Retention/RetainUntilDate", RETENTION),
+):
+    for _name, _others in ((_header, _given), (_element, {})):
+        PROBES[_name] = [Probe(value, f"\n{_header}: {value}\n", _others, other, LOCKED) for value, other in (_values, _values[::-1])]
+PROBES |= {
+    **{f"{verb}Object{what} ?versionId": [Probe("1" * 32, "NoSuchVersion", instead_of="{version}")]
+       for verb in ("Get", "Put") for what in ("Retention", "LegalHold")},
+    "?version-id-marker": [Probe("{version}", "<Key>key<", {"?key-marker": "key"}, key=LOCKED)],
+    "x-amz-bucket-object-lock-enabled": [
+        Probe("true", "<ObjectLockEnabled>"),
+        Probe("false", without("<ObjectLockEnabled>"), instead_of="true"),
+    ],
+    "/VersioningConfiguration/Status": [Probe(value, f"<Status>{value}<", instead_of="other") for value in ("Enabled", "Suspended")],
+    "/ObjectLockConfiguration/ObjectLockEnabled": [Probe("Enabled", r"\A200", instead_of="other")],
+}
 _default, _filter, _created = f"{CIPHER_RULE}/ApplyServerSideEncryptionByDefault", f"{LIFECYCLE_RULE}/Filter", "/CreateBucketConfiguration/Tags/Tag"
 PROBES[f"{_default}/SSEAlgorithm"] = [probe._replace(shows=f"<SSEAlgorithm>{probe.value}<", instead_of="other") if SSE in probe.shows else probe for probe in PROBES[SSE]]
 PROBES[f"{LIFECYCLE_RULE}/Status"] = [Probe(value, f"<Status>{value}<", instead_of="other") for value in ("Enabled", "Disabled")]
-_events = [name for name in MODEL.shape_for("Event").enum if name.split(":")[1] in ("ObjectCreated", "ObjectRemoved", "ObjectTagging", "ObjectAcl", "LifecycleExpiration")]
+_events = [name for name in MODEL.shape_for("Event").enum if name.split(":")[1] in ("ObjectCreated", "ObjectRemoved", "ObjectTagging", "ObjectAcl", "ObjectRetention", "LifecycleExpiration")]
 _rules = []
 for _target in ("Queue", "Topic", "CloudFunction"):
     _parent = f"/NotificationConfiguration/{_target}Configuration"
@@ -252,6 +291,8 @@ for _parent, _given, _elements in (
      "Date=2099-01-01T00:00:00Z ExpiredObjectDeleteMarker=true ExpiredObjectDeleteMarker=false"),
     (CIPHER_RULE, {}, "BucketKeyEnabled=true BucketKeyEnabled=false BlockedEncryptionTypes/EncryptionType=NONE BlockedEncryptionTypes/EncryptionType=SSE-C"),
     (_default, {f"{_default}/SSEAlgorithm": "aws:kms"}, "KMSMasterKeyID=probe"),
+    (DEFAULT_RETENTION, {f"{DEFAULT_RETENTION}/Mode": "GOVERNANCE"}, "Days=7 Years=7"),
+    (DEFAULT_RETENTION, {f"{DEFAULT_RETENTION}/Days": "1"}, "Mode=GOVERNANCE Mode=COMPLIANCE"),
     (CORS_RULE, {}, "ID=a AllowedOrigin=a AllowedMethod=PUT AllowedHeader=a ExposeHeader=a MaxAgeSeconds=7"),
     (WEBSITE, {}, "IndexDocument/Suffix=a ErrorDocument/Key=a"),
     (_all, {f"{WEBSITE}/IndexDocument/Suffix": OMITTED, f"{_all}/HostName": "b"}, "HostName=a Protocol=http Protocol=https"),

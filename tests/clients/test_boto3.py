@@ -490,9 +490,9 @@ def refusals():
         assert not wrong, "; ".join(wrong)
 
     with check("setting a feature that is not there is refused, never ignored"):
-        assert error_of(s3.put_bucket_versioning, Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"}) == ("NotImplemented", 501)
+        assert error_of(s3.put_bucket_accelerate_configuration, Bucket=BUCKET, AccelerateConfiguration={"Status": "Enabled"}) == ("NotImplemented", 501)
         lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": datetime(2030, 1, 1, tzinfo=timezone.utc)}
-        assert error_of(s3.put_object, Bucket=BUCKET, Key="lock", Body=b"", **lock) == ("NotImplemented", 501)
+        assert error_of(s3.put_object, Bucket=BUCKET, Key="lock", Body=b"", **lock) == ("InvalidRequest", 400)
         assert error_of(s3.head_object, Bucket=BUCKET, Key="lock")[1] == 404, "it was stored although refused"
 
     with check("conditions hold as the SDK writes them, and its retry is told the first success"):

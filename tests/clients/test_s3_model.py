@@ -18,7 +18,7 @@ from harness import MIB, S3_ENDPOINTS, check
 from probes import fresh
 from receiver import Receiver
 from s3_operations import ALL_INPUTS, EVERY_OPERATION, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
-from s3_probes import BODY, MODEL, PART, PROBES, WITH_ACLS, Inputs, Probe
+from s3_probes import BODY, LOCKED, MODEL, PART, PROBES, RETENTION, WITH_ACLS, Inputs, Probe
 from s3_wire import CUSTOMER_KEY, DIGESTS, Client, Response, checksum
 
 REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
@@ -26,10 +26,15 @@ REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 SLOW = ("PutBucketCors", "PutBucketWebsite", "PutBucketPolicy", "PutPublicAccessBlock")
 SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
 SLOW += ("PutBucketTagging", "PutBucketLifecycleConfiguration", "PutBucketEncryption", "PutBucketNotificationConfiguration")
+SLOW += ("PutBucketVersioning", "PutObjectLockConfiguration")
 CONFIGURATIONS = ("acl", "ownershipControls", "cors", "website", "tagging", "lifecycle", "encryption", "notification")
+CONFIGURATIONS += ("versioning", "object-lock")
+# These operations need a bucket with object lock.
+ON_LOCKS = ("GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold")
+WITH_LOCK = {"x-amz-bucket-object-lock-enabled": "true"}
 # What differs between two runs of one request, and the mere echo of a marker.
 VOLATILE = re.compile(
-    r"\n(date|content-length|last-modified|x-amz-request-id|holdfast-[\w-]+): [^\n]*"
+    r"\n(date|content-length|last-modified|x-amz-request-id|x-amz-version-id|holdfast-[\w-]+): [^\n]*"
     r"|<(LastModified|Initiated|CreationDate|RequestId|UploadId|NextUploadIdMarker|VersionIdMarker)>[^<]*"
 )
 
@@ -46,6 +51,9 @@ class Scene:
         self.s3 = s3 = Client(S3_ENDPOINTS[0], "model")
         for bucket in ("/model", "/model-empty"):
             s3.send_signed("PUT", bucket, WITH_ACLS).expect("200")
+        self.locked = Client(S3_ENDPOINTS[0], "model-locked")
+        self.locked.ask("PUT", "", WITH_LOCK, key="").expect("200")
+        self.locked.put(b"an earlier version")
         s3.key = "parts"
         upload = s3.create_upload({"x-amz-checksum-algorithm": "CRC32"})
         s3.ask("POST", upload, body=s3.upload_parts(upload, [bytes(5 * MIB), PART], "CRC32")).expect("200")
@@ -103,16 +111,28 @@ class Scene:
 
     def observe_apart(self, operation: Operation, inputs: Inputs) -> str:
         s3 = Client(S3_ENDPOINTS[0], fresh())
-        s3.ask("PUT", "", WITH_ACLS, key="").expect("200")
+        s3.ask("PUT", "", WITH_LOCK if operation.name == "PutObjectLockConfiguration" else WITH_ACLS, key="").expect("200")
         responses = [self.send(operation, inputs, s3=s3), *(s3.ask("GET", query, key="") for query in ("policy", "publicAccessBlock"))]
         responses += [s3.ask("GET", query, key="") for query in CONFIGURATIONS]
         s3.ask("DELETE", key="").expect("204")
         return "".join(map(transcript, responses)).replace(s3.bucket, "model")
 
+    def observe_locked(self, operation: Operation, inputs: Inputs) -> str:
+        """Each request meets a new version, because a lock cannot always be undone."""
+        s3 = self.locked
+        version = s3.put(b"locked", RETENTION | {"x-amz-object-lock-legal-hold": "OFF"}).headers["x-amz-version-id"]
+        response = self.send(operation, {name: value.replace("{version}", version) for name, value in inputs.items()}, s3=s3)
+        if operation.name == "CreateMultipartUpload" and response.status == 200:
+            upload = "uploadId=" + response.texts("UploadId")[0]
+            s3.ask("POST", upload, body=s3.upload_parts(upload, [BODY])).expect("200")
+        return transcript(response) + transcript(s3.ask("HEAD"))
+
     def observe(self, operation: Operation, inputs: Inputs, key: str = "key", algorithm: str = "") -> str:
         """The answer to a request and, for a write, the state that it leaves. Then undoes the write."""
         if operation.name in SLOW:
             return self.observe_apart(operation, inputs)
+        if key == LOCKED or operation.name in ON_LOCKS:
+            return self.observe_locked(operation, inputs)
         if algorithm:
             self.restore_upload(algorithm)
         response = self.send(operation, inputs, key)
@@ -127,7 +147,7 @@ class Scene:
             self.s3.ask("POST", upload, body=parts).expect("200")
         state = self.state()
         if operation.name == "CreateBucket":
-            state += "".join(transcript(self.s3.send_signed("GET", f"/model-new?{query}")) for query in ("acl", "ownershipControls", "tagging"))
+            state += "".join(transcript(self.s3.send_signed("GET", f"/model-new?{query}")) for query in CONFIGURATIONS)
             self.s3.send_signed("DELETE", "/model-new")
         elif operation.name == "DeleteBucket":
             self.s3.send_signed("PUT", "/model-empty")
@@ -201,7 +221,7 @@ def is_refusal(operation: Operation, name: str, response: Response) -> bool:
 def faults(operation: Operation) -> Iterator[str]:
     plain = observe_once(operation, "key", "")
     # A feature that was never configured is an error of its own.
-    if not re.match(r"(?s)20|400.*Object Lock|404(?!.*<Code>NoSuch(Key|Bucket|Upload)<)", plain):
+    if not re.match(r"(?s)20|404(?!.*<Code>NoSuch(Key|Bucket|Upload)<)", plain):
         yield f"the plain request fails: {plain!r:.400}"
     for name, values in inputs_by_verdict(operation, KEPT).items():
         yield from faults_of_kept(operation, name, values)

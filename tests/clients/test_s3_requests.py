@@ -59,8 +59,8 @@ def deletion(key: str) -> str:
     ("PUT", "if-none-match=%2A", NOT_IMPLEMENTED),
     ("GET", "part&{upload}&partNumber=1", NOT_IMPLEMENTED),
     *((method, "annotation", NOT_IMPLEMENTED) for method in ("GET", "PUT", "DELETE")),
-    *(("PUT", query, NOT_IMPLEMENTED) for query in ("encryption", "renameObject", "retention")),
-    ("PUT", "tagging", "400 MalformedXML"),
+    *(("PUT", query, NOT_IMPLEMENTED) for query in ("encryption", "renameObject")),
+    *(("PUT", query, "400 MalformedXML") for query in ("tagging", "retention", "legal-hold")),
 ])
 def _(s3: Client, method: str, query: str, outcome: str) -> None:
     s3.put(OLD)
@@ -81,7 +81,7 @@ def _(s3: Client, query: str, headers: Headers) -> None:
     assert s3.read() == OLD
 
 
-@cases("locks and other missing features are refused", product(WRITES, MISSING_FEATURES))
+@cases("missing features are refused", product(WRITES, MISSING_FEATURES))
 def _(s3: Client, how: str, headers: Headers) -> None:
     write(s3, how, headers).expect(NOT_IMPLEMENTED)
     assert s3.read() is None

@@ -44,7 +44,7 @@ impl Call {
                 let mut acl = if key.is_empty() {
                     acl_of(&bucket.access)
                 } else {
-                    object.acl().await?
+                    object.acl().await?.1
                 };
                 if block_of(&bucket.access).ignores_public_acls() {
                     acl.remove_public_grants();
@@ -58,7 +58,7 @@ impl Call {
                 };
             }
             AclOperation::SetAcl(acl) if key.is_empty() => set_bucket_acl(&self.app.backend, bucket, acl).await?,
-            AclOperation::SetAcl(acl) => object.set_acl(&self.caller, acl).await?,
+            AclOperation::SetAcl(acl) => object.set_acl(&self.caller, acl).await.map(drop)?,
             &AclOperation::SetOwnership(ownership) => {
                 set_object_ownership(&self.app.backend, bucket, ownership, false).await?;
                 if ownership == ObjectOwnership::Removed {

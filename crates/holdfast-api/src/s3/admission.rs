@@ -6,6 +6,7 @@
 
 use std::net::IpAddr;
 
+use holdfast_core::types::ids::VersionId;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
 use holdfast_objects::access::{Caller, RequestSource, RightsDependOn, WantedAction};
@@ -155,22 +156,29 @@ impl S3App {
 
     async fn admit(&self, row: &OperationRow, caller: &Caller, request: &S3Head) -> S3Result<()> {
         let headers = &request.head.headers;
+        let version = request.version()?.map(|name| VersionId(name.0));
         let wanted = WantedAction {
             headers: Some(headers),
             expected_owner: headers.get(EXPECTED_OWNER).map(|id| id.to_str().unwrap_or_default()),
             continues_upload: request.parameter("uploadId").is_some(),
             creates_object: !matches!(row.name, "CreateMultipartUpload" | "UploadPart" | "UploadPartCopy"),
-            ..WantedAction::on_object(action_of(row.name), &request.key)
+            ..WantedAction::on_object(action_of(row.name), &request.key).at(version)
         };
         let depends_on = match row.name {
-            "DeleteObjects" | "PutObjectTagging" | "PutBucketTagging" | "PutObjectAcl" | "PutBucketAcl" => {
-                RightsDependOn::Body
-            }
+            "DeleteObjects" | "PutObjectTagging" | "PutBucketTagging" | "PutObjectAcl" | "PutBucketAcl"
+            | "PutObjectRetention" | "PutObjectLegalHold" => RightsDependOn::Body,
             // Policy conditions may refer to the headers with which the upload began.
             _ if wanted.continues_upload => RightsDependOn::Body,
             _ => RightsDependOn::Head,
         };
-        Ok(self.backend.admit(caller, &request.bucket, wanted, depends_on).await?)
+        let admit = |wanted| self.backend.admit(caller, &request.bucket, wanted, depends_on);
+        match admit(wanted).await {
+            // The list may name versions, whose removal is another action.
+            Err(denied @ OperationError::Denied(_)) if row.name == "DeleteObjects" => {
+                Ok(admit(wanted.at(Some(VersionId::NULL))).await.map_err(|_| denied)?)
+            }
+            judged => Ok(judged?),
+        }
     }
 
     async fn receive_document(

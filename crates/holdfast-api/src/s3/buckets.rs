@@ -1,6 +1,6 @@
 //! The handlers that list, create, describe and delete buckets.
 
-use holdfast_core::wire::request::WantedBodies;
+use holdfast_core::types::bucket::Versioning;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::buckets::ownership;
 use holdfast_objects::quotas::users::require_deletable;
@@ -29,6 +29,7 @@ impl Call {
         &self,
         region: Option<String>,
         is_strict: bool,
+        has_lock: bool,
         tags: Option<String>,
     ) -> S3Result<S3Response> {
         let (S3App { backend, account, .. }, name) = (&*self.app, &self.request.bucket);
@@ -36,6 +37,7 @@ impl Call {
         let new = CreateBucket {
             owner: self.caller.principal.clone(),
             strict: is_strict,
+            versioning: if has_lock { Versioning::Locked } else { Versioning::Off },
             ..CreateBucket::default()
         };
         let (caller, headers) = (&self.caller, &self.request.head.headers);
@@ -67,13 +69,8 @@ impl Call {
         Ok(empty(StatusCode::NO_CONTENT))
     }
 
-    /// Reads or removes a setting that Holdfast does not have, of a bucket or of an existing object.
+    /// Reads or removes a setting that Holdfast does not have.
     pub(super) async fn unset(&self, answer: Unset) -> S3Result<S3Response> {
-        let opened = self.open(self.wanted()).await?;
-        let object = self.object(&opened);
-        if !object.key.is_empty() {
-            object.get(WantedBodies::None).await?;
-        }
-        buckets::unset(&object.bucket.name, answer)
+        buckets::unset(&self.open(self.wanted()).await?.bucket.name, answer)
     }
 }

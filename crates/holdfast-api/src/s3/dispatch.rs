@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::future::BoxFuture;
+use holdfast_core::types::ids::VersionId;
 use holdfast_objects::access::{Caller, OpenObject, WantedAction};
-use holdfast_objects::attributes::StoredHeaders;
+use holdfast_objects::attributes::{StoredHeaders, lock_of};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
-use holdfast_s3::error::S3Result;
+use holdfast_s3::error::{S3Error, S3Result};
 use holdfast_s3::model::encryption::Encryption;
+use holdfast_s3::model::lock::ObjectLock;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::operation::S3Operation;
@@ -26,6 +28,8 @@ pub(super) struct Call {
     pub(super) request: S3Head,
     pub(super) caller: Caller,
     pub(super) encryption: Option<Encryption>,
+    /// The version of the object that the request names.
+    pub(super) version: Option<VersionId>,
     /// The action that policies must allow.
     pub(super) action: &'static str,
 }
@@ -33,8 +37,12 @@ pub(super) struct Call {
 impl Call {
     pub(super) async fn run(&self, operation: S3Operation, mut body: DecodedBody) -> S3Result<Response<Body>> {
         let is_conditional = operation.is_conditional_write();
+        let marker_use = errors::MarkerUse::of(&operation);
         let result = self.dispatch(operation, &mut body).await;
-        result.map_err(|error| errors::retry_conflict(error, &self.request, is_conditional))
+        result.map_err(|error| {
+            let error = marker_use.refusal(error, &self.request);
+            errors::retry_conflict(error, &self.request, is_conditional)
+        })
     }
 
     async fn dispatch(&self, operation: S3Operation, body: &mut DecodedBody) -> S3Result<Response<Body>> {
@@ -64,14 +72,17 @@ impl Call {
             Op::CreateBucket {
                 region,
                 is_strict,
+                has_lock,
                 tags,
-            } => Box::pin(self.create_bucket(region, is_strict, tags)),
+            } => Box::pin(self.create_bucket(region, is_strict, has_lock, tags)),
             Op::HeadBucket => Box::pin(self.head_bucket()),
             Op::GetBucketLocation => Box::pin(self.bucket_location()),
             Op::DeleteBucket => Box::pin(self.delete_bucket()),
             Op::Configuration(kind, operation) => Box::pin(self.configure(kind, operation)),
             Op::Access(operation) => Box::pin(self.bucket_access(operation)),
             Op::Acl(operation) => Box::pin(self.acl(operation)),
+            Op::Versioning(operation) => Box::pin(self.versioning(operation)),
+            Op::Lock(operation) => Box::pin(self.lock(operation)),
             Op::Unset(answer) => Box::pin(self.unset(answer)),
         };
         Ok(answer.await?.map(Body::from))
@@ -80,11 +91,14 @@ impl Call {
     /// Authorizes the request and opens its bucket. Every handler for an existing bucket must call this
     /// first, except `delete_many`, which authorizes each key.
     pub(super) async fn open<'a>(&'a self, wanted: WantedAction<'a>) -> S3Result<OpenObject<'a>> {
-        Ok(self
-            .app
-            .backend
-            .open_object(&self.caller, &self.request.bucket, wanted)
-            .await?)
+        let backend = &self.app.backend;
+        let opened = backend.open_object(&self.caller, &self.request.bucket, wanted).await?;
+        match self.version {
+            Some(id) if !id.is_null() && !opened.bucket.settings.versioning.has_versions() => {
+                Err(S3Error::invalid_version(id))
+            }
+            _ => Ok(opened),
+        }
     }
 
     pub(super) fn object<'a>(&'a self, opened: &'a OpenObject<'_>) -> ObjectRef<'a> {
@@ -94,7 +108,7 @@ impl Call {
             .with_encryption(self.encryption.as_ref())
     }
 
-    /// Adds the ACL and the tags that the request gives a new object to its stored headers.
+    /// Adds the ACL, the lock and the tags that the request gives a new object to its stored headers.
     pub(super) async fn add_attributes(
         &self,
         object: ObjectRef<'_>,
@@ -102,6 +116,10 @@ impl Call {
         stored: &mut StoredHeaders,
     ) -> S3Result<()> {
         object.add_acl(&self.caller, wanted, stored).await?;
+        let lock = ObjectLock::from_headers(&self.request.head.headers)?;
+        if !lock.is_empty() {
+            Box::pin(object.add_lock(&self.caller, wanted, lock_of(lock), stored)).await?;
+        }
         let tags = Tags::from_headers(&self.request.head.headers)?;
         Ok(object.add_tags(&self.caller, wanted, &tags, stored).await?)
     }
@@ -111,7 +129,7 @@ impl Call {
         WantedAction {
             headers: Some(headers),
             expected_owner: headers.get(EXPECTED_OWNER).map(|id| id.to_str().unwrap_or_default()),
-            ..WantedAction::on_object(self.action, &self.request.key)
+            ..WantedAction::on_object(self.action, &self.request.key).at(self.version)
         }
     }
 

@@ -1,9 +1,14 @@
-//! The S3 errors that only the front end can cause or decide: broken bodies, and conflicts of retries.
+//! The S3 errors that only the front end can cause or decide: broken bodies, delete markers, and conflicts
+//! of retries.
 
 use holdfast_node::cluster::DeleteBucketFault;
 use holdfast_objects::error::{CONTENDED_MESSAGE, OperationError};
-use holdfast_s3::error::ErrorCode::{BucketNotEmpty, ConditionalRequestConflict, ServiceUnavailable};
+use holdfast_s3::error::ErrorCode::{
+    BucketNotEmpty, ConditionalRequestConflict, InvalidRequest, NoSuchKey, ServiceUnavailable,
+};
 use holdfast_s3::error::S3Error;
+use holdfast_s3::operation::S3Operation;
+use holdfast_s3::operation::acls::AclOperation;
 use holdfast_s3::request::S3Head;
 
 use crate::http::BodyError;
@@ -19,10 +24,46 @@ impl From<BodyError> for S3Error {
 
 pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
     match fault {
-        DeleteBucketFault::NotEmpty => BucketNotEmpty
-            .because("The bucket you tried to delete is not empty: it holds objects or open multipart uploads."),
+        DeleteBucketFault::NotEmpty => BucketNotEmpty.because(
+            "The bucket you tried to delete is not empty: it holds objects, versions, delete markers or open \
+                      multipart uploads.",
+        ),
         DeleteBucketFault::Read(fault) => OperationError::Read(fault).into(),
         DeleteBucketFault::Write(error) => OperationError::Write(error).into(),
+    }
+}
+
+/// What an operation would do with a delete marker that it meets. AWS's refusal depends on that.
+#[derive(Clone, Copy)]
+pub(super) enum MarkerUse {
+    Read,
+    /// It uses the tags or the lock, or changes the ACL.
+    Attribute,
+    CopySource,
+}
+
+impl MarkerUse {
+    pub(super) const fn of(operation: &S3Operation) -> Self {
+        use S3Operation as Op;
+        match operation {
+            Op::GetObjectTags | Op::SetObjectTags(_) | Op::Lock(_) | Op::Acl(AclOperation::SetAcl(_)) => {
+                Self::Attribute
+            }
+            Op::CopyObject(..) | Op::UploadPartCopy(..) => Self::CopySource,
+            _ => Self::Read,
+        }
+    }
+
+    /// Adapts an error that a marker has caused, which is worded for a read. Other errors pass unchanged.
+    pub(super) fn refusal(self, error: S3Error, request: &S3Head) -> S3Error {
+        let Some(marker) = error.marker() else { return error };
+        match (self, error.code) {
+            (Self::Read | Self::CopySource, NoSuchKey) => error,
+            (Self::Attribute, NoSuchKey) => S3Error::not_on_marker(marker).with("Method", &request.head.method),
+            (Self::CopySource, _) => InvalidRequest
+                .because("The source of a copy request may not specifically refer to a delete marker by version id."),
+            _ => error.with("Method", &request.head.method),
+        }
     }
 }
 

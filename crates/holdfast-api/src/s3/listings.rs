@@ -1,16 +1,20 @@
-//! The handlers that list objects, uploads and parts.
+//! The handlers that list objects, versions, uploads and parts.
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
-use holdfast_core::wire::request::{List, PageEntry, UploadInfo};
+use holdfast_core::wire::format::content::ContentView;
+use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
 use holdfast_objects::access::{OpenObject, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
+use holdfast_objects::error::OperationError;
+use holdfast_objects::listing::{VersionPosition, VersionQuery, page_of_versions};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::model::multipart::UploadName;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::listings::{ObjectsQuery, PartsQuery, UploadsQuery};
 use holdfast_s3::response::S3Response;
-use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSummary};
+use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSummary, VersionSummary};
 
 use super::dispatch::Call;
 use super::multipart::part_result;
@@ -28,7 +32,11 @@ impl Call {
 
     pub(super) async fn list_objects(&self, query: ObjectsQuery) -> S3Result<S3Response> {
         let (bucket, query) = (&self.open_listing().await?.bucket, &query);
+        if let Some(marker) = query.version_marker() {
+            return self.list_versions(bucket, query, marker).await;
+        }
         let list = List {
+            what: Listed::Objects,
             settings: bucket.settings,
             prefix: query.page.prefix.clone(),
             delimiter: query.page.delimiter.clone(),
@@ -41,20 +49,13 @@ impl Call {
             prefixes: Vec::new(),
             next: found.next.as_deref(),
         };
-        let checksum = |(name, value)| Some((Algorithm::from_header(name)?, ChecksumType::of(value)));
-        let has_acls = ownership_of(&bucket.access).has_acls();
         for entry in &found.entries {
             match entry {
                 PageEntry::CommonPrefix(prefix) => page.prefixes.push(prefix),
                 PageEntry::Object { key, record } => {
-                    page.entries.extend(record.visible().map(|sibling| ObjectSummary {
-                        key,
-                        etag: sibling.content.etag,
-                        owner: has_acls.then(|| Attributes::listed(&sibling.content).owner()).flatten(),
-                        size: sibling.content.size,
-                        modified_ms: sibling.dot.tick.millis(),
-                        checksum: sibling.content.headers().find_map(checksum),
-                    }))
+                    let sibling = record.visible();
+                    page.entries
+                        .extend(sibling.map(|it| object_summary(bucket, key, &it.content, it.modified_ms())));
                 }
             }
         }
@@ -63,6 +64,42 @@ impl Call {
             &bucket.name,
             query,
             &page,
+            None,
+        ))
+    }
+
+    async fn list_versions(&self, bucket: &Bucket, query: &ObjectsQuery, marker: &str) -> S3Result<S3Response> {
+        let (backend, asked) = (&self.app.backend, &query.page);
+        let marker = Some(marker).filter(|marker| !marker.is_empty());
+        let wanted = VersionQuery {
+            prefix: &asked.prefix,
+            delimiter: &asked.delimiter,
+            after: backend.version_position(bucket, &asked.after, marker).await?,
+            count_max: asked.count_max,
+        };
+        let found = page_of_versions(&backend.client, bucket, wanted).await;
+        let found = found.map_err(OperationError::Read)?;
+        let entries = found.versions().map(|listed| ObjectSummary {
+            version: Some(VersionSummary {
+                name: VersionName(listed.version.0),
+                is_latest: listed.is_latest,
+                is_marker: listed.is_marker,
+            }),
+            ..object_summary(bucket, listed.key, &listed.content, listed.modified_ms)
+        });
+        let page = ListingPage {
+            entries: entries.collect(),
+            prefixes: found.prefixes().collect(),
+            next: found.next.as_ref().map(|next| next.key.as_str()),
+        };
+        let next_version = found.next.as_ref().and_then(VersionPosition::version_marker);
+        let owner = self.app.owner_of(bucket);
+        Ok(listings::objects(
+            &owner,
+            &bucket.name,
+            query,
+            &page,
+            next_version.as_deref(),
         ))
     }
 
@@ -98,6 +135,20 @@ impl Call {
             page.next,
         );
         Ok(add_abort_headers(object, page.upload.created_ms, response).await)
+    }
+}
+
+fn object_summary<'a>(bucket: &Bucket, key: &'a str, content: &ContentView<'a>, modified_ms: u64) -> ObjectSummary<'a> {
+    let checksum = |(name, value)| Some((Algorithm::from_header(name)?, ChecksumType::of(value)));
+    let has_acls = ownership_of(&bucket.access).has_acls();
+    ObjectSummary {
+        key,
+        etag: content.etag,
+        owner: has_acls.then(|| Attributes::listed(content).owner()).flatten(),
+        size: content.size,
+        modified_ms,
+        checksum: content.headers().find_map(checksum),
+        version: None,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The S3 front end. It takes each request through the steps of [`holdfast_s3`], and adds what that library
 //! does without: the socket, the clock, the secrets, and the calls of [`holdfast_objects::operations`].
 //! `admission` authenticates and parses a request, and `dispatch` hands it to a handler in `objects`,
-//! `multipart`, `listings`, `buckets`, `configurations`, `access` or `acls`. `website`, `sts` and `minio`
-//! serve the other protocols on this port.
+//! `multipart`, `listings`, `buckets`, `configurations`, `access`, `acls` or `versions`. `website`, `sts`
+//! and `minio` serve the other protocols on this port.
 
 mod access;
 mod acls;
@@ -21,11 +21,13 @@ mod multipart;
 mod object_details;
 mod objects;
 mod sts;
+mod versions;
 mod website;
 
 use std::sync::Arc;
 
 use axum::body::Body;
+use holdfast_core::types::ids::VersionId;
 use holdfast_objects::access::{Authenticator, RequestSource};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::request_id;
@@ -225,6 +227,7 @@ impl S3App {
         }
         let call = Call {
             encryption,
+            version: request.version()?.map(|name| VersionId(name.0)),
             app: Arc::clone(self),
             request,
             caller,

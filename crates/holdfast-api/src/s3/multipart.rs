@@ -20,7 +20,7 @@ use http::StatusCode;
 
 use super::body::DecodedBody;
 use super::dispatch::Call;
-use super::object_details::add_abort_headers;
+use super::object_details::{add_abort_headers, with_source_version, with_uploaded_version};
 
 impl Call {
     pub(super) async fn create_upload(
@@ -68,10 +68,9 @@ impl Call {
     ) -> S3Result<S3Response> {
         let opened = self.open_upload(upload, self.wanted_for_part()).await?;
         let object = self.object(&opened);
-        let part = object.copy_part(upload, number, &self.caller, &source, range).await?;
-        Ok(self
-            .add_upload_headers(object, upload.id, part_result(&part).copied_part())
-            .await)
+        let (part, source_version) = object.copy_part(upload, number, &self.caller, &source, range).await?;
+        let response = with_source_version(source_version, part_result(&part).copied_part());
+        Ok(self.add_upload_headers(object, upload.id, response).await)
     }
 
     pub(super) async fn complete_upload(
@@ -88,6 +87,7 @@ impl Call {
         let whole = object.complete_upload(UploadId(upload.id), &completion).await?;
         let url = self.request.object_url(&self.app.endpoint);
         let response = writes::upload_completed(&self.request, &url, &whole.etag, whole.checksum.as_ref());
+        let response = with_uploaded_version(whole.version, response);
         Ok(self.add_completion_headers(object, upload.id, response).await)
     }
 

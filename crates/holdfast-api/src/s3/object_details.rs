@@ -1,11 +1,11 @@
-//! Adds the response headers that report an object's encryption, tags and expiry.
+//! Adds the response headers that report an object's version, encryption, tags and expiry.
 //!
 //! Tags and expiry are left out if they cannot be read within a short timeout. A read must not fail because
 //! of them, and a committed write must not be reported as failed.
 
 use std::time::Duration;
 
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::ids::{UploadId, VersionId};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::attributes::{Attributes, shown_encryption};
@@ -15,8 +15,9 @@ use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::model::encryption::{CONTEXT_HEADER, CUSTOMER_MD5_HEADER};
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::{SOURCE_VERSION_HEADER, VersionName};
 use holdfast_s3::response::S3Response;
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, Response};
 
 use super::dispatch::Call;
 
@@ -67,7 +68,10 @@ impl Call {
         if !tags.0.is_empty() && object.require_reading(&self.caller, &tags).is_ok() {
             response.insert("x-amz-tagging-count", tags.0.len().into());
         }
-        add_expiry_headers(object, sibling.content.size, sibling.dot.tick.millis(), &tags, response).await;
+        // As in AWS, a request that names a version learns no expiry, even if that version is current.
+        if self.version.is_none() {
+            add_expiry_headers(object, sibling.content.size, sibling.modified_ms(), &tags, response).await;
+        }
     }
 
     pub(super) async fn add_completion_headers(
@@ -100,6 +104,27 @@ impl Call {
             }
         }
     }
+}
+
+/// `version` is `None` in a bucket that never had versioning.
+pub(super) fn with_version<B>(version: Option<VersionId>, mut response: Response<B>) -> Response<B> {
+    if let Some(version) = version {
+        VersionName(version.0).write_response(response.headers_mut());
+    }
+    response
+}
+
+/// AWS names no id for an upload into a suspended bucket, although it does for a copy.
+pub(super) fn with_uploaded_version(version: Option<VersionId>, response: S3Response) -> S3Response {
+    with_version(version.filter(|id| !id.is_null()), response)
+}
+
+/// AWS does not name a source that is the null version.
+pub(super) fn with_source_version(version: Option<VersionId>, mut response: S3Response) -> S3Response {
+    if let Some(version) = version.filter(|id| !id.is_null()) {
+        headers::set(response.headers_mut(), SOURCE_VERSION_HEADER, version.to_string());
+    }
+    response
 }
 
 async fn add_expiry_headers(object: ObjectRef<'_>, size: u64, modified_ms: u64, tags: &Tags, response: &mut HeaderMap) {

@@ -1,20 +1,23 @@
 //! The handlers of the operations on single objects, and of the deletion of many.
 
 use axum::body::Body;
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::WantedAction;
-use holdfast_objects::attributes::StoredHeaders;
+use holdfast_objects::attributes::{StoredHeaders, s3_lock};
 use holdfast_objects::error::{BackendResult, OperationError};
-use holdfast_objects::operations::{CommittedObject, FoundObject, ObjectRef};
+use holdfast_objects::operations::{CommittedObject, DeletedObject, FoundObject, ObjectRef};
 use holdfast_objects::records::WriteOptions;
 use holdfast_s3::configuration::notification::EventName;
-use holdfast_s3::error::S3Result;
+use holdfast_s3::encoding::headers;
+use holdfast_s3::error::{S3Error, S3Result};
 use holdfast_s3::form::FormSuccess;
 use holdfast_s3::model::checksum::Checksum;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::{DELETE_MARKER_HEADER, VersionName};
 use holdfast_s3::model::write_conditions::WriteConditions;
-use holdfast_s3::operation::documents::DeleteList;
+use holdfast_s3::operation::documents::{DeleteEntry, DeleteList};
 use holdfast_s3::operation::objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
@@ -25,6 +28,7 @@ use super::body::DecodedBody;
 use super::data_check::add_data_check_headers;
 use super::dispatch::Call;
 use super::errors;
+use super::object_details::{with_source_version, with_uploaded_version, with_version};
 
 impl Call {
     pub(super) async fn read_object(&self, options: ReadOptions) -> S3Result<Response<Body>> {
@@ -40,7 +44,10 @@ impl Call {
         self.add_sibling_headers(object, &found.sibling, response.headers_mut())
             .await;
         add_data_check_headers(object, &found, &self.request.head, response.headers_mut()).await;
-        Ok(response)
+        if object.bucket.settings.versioning == Versioning::Locked {
+            s3_lock(object.shown_lock(&self.caller, &found)).write_response(response.headers_mut());
+        }
+        Ok(with_version(object.shown_version(found.version), response))
     }
 
     pub(super) async fn put_object(
@@ -58,7 +65,7 @@ impl Call {
         let response = self
             .add_write_headers(object, &written, object_result(&written).put())
             .await;
-        Ok(response.map(Body::from))
+        Ok(with_uploaded_version(written.version, response).map(Body::from))
     }
 
     pub(super) async fn post_object(
@@ -77,6 +84,7 @@ impl Call {
         let written = object.put(body.incoming(), headers, options).await?;
         let url = self.request.object_url(&self.app.endpoint);
         let response = object_result(&written).posted(&self.request, url, &success);
+        let response = with_uploaded_version(written.version, response);
         Ok(self.add_write_headers(object, &written, response).await)
     }
 
@@ -93,21 +101,24 @@ impl Call {
         let written = object
             .copy(&self.caller, self.wanted(), &source, changes, options)
             .await?;
-        Ok(self
-            .add_write_headers(object, &written, object_result(&written).copied())
-            .await)
+        let response = with_version(written.version, object_result(&written).copied());
+        let response = with_source_version(written.source_version, response);
+        Ok(self.add_write_headers(object, &written, response).await)
     }
 
     pub(super) async fn object_attributes(&self, query: AttributesQuery) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let (object, with_parts) = (self.object(&opened), query.wants("ObjectParts"));
         let found = object.unlock(object.get(wanted(with_parts)).await?).await?;
-        describe(&found, with_parts)?.attributes(&query)
+        let response = describe(&found, with_parts)?.attributes(&query)?;
+        Ok(with_version(object.shown_version(found.version), response))
     }
 
     pub(super) async fn object_tags(&self) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
-        Ok(self.object(&opened).tags().await?.response())
+        let object = self.object(&opened);
+        let (version, tags) = object.tags().await?;
+        Ok(with_version(object.shown_version(version), tags.response()))
     }
 
     /// Replaces the object's tags. `None` deletes them.
@@ -117,35 +128,46 @@ impl Call {
             ..self.wanted()
         };
         let opened = self.open(wanted).await?;
-        self.object(&opened).set_tags(tags.clone()).await?;
-        Ok(empty(if tags.is_some() {
-            StatusCode::OK
-        } else {
-            StatusCode::NO_CONTENT
-        }))
+        let object = self.object(&opened);
+        let version = object.set_tags(tags.clone()).await?;
+        let status = tags.as_ref().map_or(StatusCode::NO_CONTENT, |_| StatusCode::OK);
+        Ok(with_version(object.shown_version(version), empty(status)))
     }
 
     pub(super) async fn delete_object(&self, conditions: WriteConditions) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let object = self.object(&opened);
-        let options = self.write_options(object, "DeleteObject", conditions.clone());
-        deleted(object.delete(options).await.map(drop), &conditions)?;
-        Ok(empty(StatusCode::NO_CONTENT))
+        let options = WriteOptions {
+            asks_bypass: self.deletion_asks_bypass(object.bucket)?,
+            ..self.write_options(object, "DeleteObject", conditions.clone())
+        };
+        let mut response = empty(StatusCode::NO_CONTENT);
+        let Some(deleted) = deleted(object.delete(options).await, &conditions)? else {
+            return Ok(response);
+        };
+        if deleted.is_marker {
+            headers::set(response.headers_mut(), DELETE_MARKER_HEADER, "true");
+        }
+        Ok(with_version(deleted.version, response))
     }
 
     pub(super) async fn delete_many(&self, mut list: DeleteList) -> S3Result<S3Response> {
         let backend = &self.app.backend;
+        let version_of = |entry: &DeleteEntry| entry.version.map(|name| VersionId(name.0));
         let keys: Vec<_> = list
             .entries
             .iter()
-            .map(|entry| (entry.key.as_str(), &entry.conditions))
+            .map(|entry| (entry.key.as_str(), version_of(entry), &entry.conditions))
             .collect();
         let (bucket, judged) = backend
             .bucket_for_deletions(&self.caller, &self.request.bucket, self.wanted(), &keys)
             .await?;
         let bucket: &Bucket = &bucket;
+        let asks_bypass = self.deletion_asks_bypass(bucket)?;
         for (entry, judged) in list.entries.iter_mut().zip(judged) {
-            entry.error = judged.err().map(Into::into).or(entry.error.take());
+            let unknown = version_of(entry).filter(|id| !id.is_null() && !bucket.settings.versioning.has_versions());
+            let unknown = unknown.map(|id| S3Error::no_such_version(&entry.key, id));
+            entry.error = judged.err().map(Into::into).or(entry.error.take()).or(unknown);
         }
         let accepted: Vec<_> = list.entries.iter_mut().filter(|entry| entry.error.is_none()).collect();
         let keys = accepted.iter().enumerate().map(|(index, entry)| {
@@ -157,27 +179,41 @@ impl Call {
                 &format!("DeleteObjects {index}")
             };
             let options = self.write_options(backend.object(bucket, &entry.key), operation, entry.conditions.clone());
-            (entry.key.clone(), options)
+            (
+                entry.key.clone(),
+                version_of(entry),
+                WriteOptions { asks_bypass, ..options },
+            )
         });
-        let keys = keys.collect();
-        for (result, entry) in backend
-            .delete_many(&self.caller, bucket, keys)
-            .await
-            .into_iter()
-            .zip(accepted)
-        {
-            let error = deleted(result, &entry.conditions).err();
-            entry.error = error.map(|error| errors::retry_conflict(error, &self.request, !entry.conditions.is_empty()));
+        let results = backend.delete_many(&self.caller, bucket, keys.collect()).await;
+        for (result, entry) in results.into_iter().zip(accepted) {
+            match deleted(result, &entry.conditions) {
+                Ok(deleted) => {
+                    let marker = deleted
+                        .filter(|deleted| deleted.is_marker)
+                        .and_then(|deleted| deleted.version);
+                    entry.marker = marker.map(|id| VersionName(id.0));
+                }
+                Err(error) => {
+                    entry.error = Some(errors::retry_conflict(
+                        error,
+                        &self.request,
+                        !entry.conditions.is_empty(),
+                    ));
+                }
+            }
         }
         Ok(writes::deleted(&list))
     }
 }
 
 /// As in AWS, a missing object fails a condition on the ETag, but none on the size or the time.
-fn deleted(result: BackendResult<()>, conditions: &WriteConditions) -> S3Result<()> {
+fn deleted(result: BackendResult<DeletedObject>, conditions: &WriteConditions) -> S3Result<Option<DeletedObject>> {
     match result {
-        Err(OperationError::NoSuchKey(_)) if conditions.if_match.is_none() => Ok(()),
-        result => Ok(result?),
+        Err(OperationError::NoSuchKey(_) | OperationError::NoSuchVersion { .. }) if conditions.if_match.is_none() => {
+            Ok(None)
+        }
+        result => Ok(Some(result?)),
     }
 }
 

@@ -261,7 +261,7 @@ fn unimplemented_features_are_refused() {
     for (name, value) in [
         ("if-unmodified-since", "x"),
         ("x-amz-server-side-encryption", "aws:kms:dsse"),
-        ("x-amz-object-lock-mode", "COMPLIANCE"),
+        ("x-amz-object-lock-event-hold", "ON"),
         ("x-amz-storage-class", "GLACIER"),
     ] {
         let put = call("PUT", "/things/k").header(name, value).body("x").s3(&server);
