@@ -21,12 +21,16 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
 
-/// The format that this version writes, and the newest that it reads.
-const FORMAT: u32 = 1;
+/// The format of a new store. It is the oldest one, so that an operator can go back to an earlier release.
+const FIRST_FORMAT: u32 = 1;
+
+/// The newest format that this version reads. A store gets it with the first row that earlier releases would misread.
+const FORMAT: u32 = 2;
 const FORMAT_PREFIX: &str = "holdfast-store ";
 
 /// Whether a directory contains a store, complete or damaged.
@@ -41,6 +45,8 @@ pub(crate) struct DataDir {
     root: PathBuf,
     /// Whether `FORMAT` was missing. Only then may the stores inside be empty or incomplete.
     pub is_new: bool,
+    /// The format at the time of the open.
+    format: u32,
     /// The lock lasts as long as this file is open.
     lock: Arc<File>,
 }
@@ -66,6 +72,7 @@ impl DataDir {
         let data_dir = Self {
             root: root.to_path_buf(),
             is_new: format.is_none(),
+            format: format.unwrap_or(FIRST_FORMAT),
             lock: Arc::new(lock),
         };
         for directory in [data_dir.rows(), data_dir.segments()] {
@@ -98,7 +105,11 @@ impl DataDir {
     /// Makes the directory durable. If it is new, also writes `FORMAT`: by now the stores inside
     /// were opened and found empty.
     pub(crate) fn finish(&mut self, disk: &Disk) -> Result<(), OpenError> {
-        let written = if self.is_new { self.write_format(disk) } else { Ok(()) };
+        let written = if self.is_new {
+            write_format(disk, &self.root, FIRST_FORMAT)
+        } else {
+            Ok(())
+        };
         written
             .and_then(|()| disk.sync_dir(WhichSync::Root, &self.root))
             .map_err(|error| OpenError::from_io(&self.root, error))?;
@@ -106,16 +117,12 @@ impl DataDir {
         Ok(())
     }
 
-    fn write_format(&self, disk: &Disk) -> io::Result<()> {
-        let aside = self.root.join("FORMAT.new");
-        match fs::remove_file(&aside) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+    pub(crate) fn format_file(&self, disk: &Disk) -> FormatFile {
+        FormatFile {
+            disk: disk.clone(),
+            root: self.root.clone(),
+            is_raised: AtomicBool::new(self.format == FORMAT),
         }
-        let mut file = disk.create_new(&aside)?;
-        writeln!(file, "{FORMAT_PREFIX}{FORMAT}")?;
-        disk.sync_data(WhichSync::FormatData, &aside, &file)?;
-        disk.rename(&aside, &self.root.join("FORMAT"))
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -129,6 +136,45 @@ impl DataDir {
     pub(crate) fn segments(&self) -> PathBuf {
         self.root.join("segments")
     }
+}
+
+/// The file `FORMAT` of an open store.
+pub(crate) struct FormatFile {
+    disk: Disk,
+    root: PathBuf,
+    is_raised: AtomicBool,
+}
+
+impl FormatFile {
+    /// Whether the store has the newest format.
+    pub(crate) fn is_raised(&self) -> bool {
+        self.is_raised.load(Ordering::Acquire)
+    }
+
+    /// Gives the store the newest format, durably. Only one thread at a time may call this.
+    pub(crate) fn raise(&self) -> io::Result<()> {
+        write_format(&self.disk, &self.root, FORMAT)?;
+        self.disk.sync_dir(WhichSync::Root, &self.root)?;
+        self.is_raised.store(true, Ordering::Release);
+        tracing::info!(
+            format = FORMAT,
+            "the store has a new format, so earlier releases no longer start on it"
+        );
+        Ok(())
+    }
+}
+
+/// The caller must sync the directory.
+fn write_format(disk: &Disk, root: &Path, format: u32) -> io::Result<()> {
+    let aside = root.join("FORMAT.new");
+    match fs::remove_file(&aside) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut file = disk.create_new(&aside)?;
+    writeln!(file, "{FORMAT_PREFIX}{format}")?;
+    disk.sync_data(WhichSync::FormatData, &aside, &file)?;
+    disk.rename(&aside, &root.join("FORMAT"))
 }
 
 /// Removes an empty journal from a database that was never completed.

@@ -109,6 +109,7 @@ impl Engine {
         let space = Arc::new(space.with_ballast(ballast));
         let syncer = Arc::new(Syncer::new(
             options,
+            data_dir.format_file(&disk),
             Arc::clone(&space),
             Arc::clone(&loss),
             Arc::clone(&completions),
@@ -245,6 +246,12 @@ impl Engine {
     #[must_use]
     pub fn may_have_lost_writes(&self) -> bool {
         self.shared.loss.is_set()
+    }
+
+    /// Whether the store has ever held a row for which [`Options::needs_newest_format`] holds.
+    #[must_use]
+    pub fn has_newest_format(&self) -> bool {
+        self.shared.syncer.format.is_raised()
     }
 
     /// Whether the store stopped because of a failure in this run. Nothing has been written since.

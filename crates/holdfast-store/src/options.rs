@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
+use holdfast_core::types::storage::Space;
+
 use crate::disk::Disk;
+
+/// A test of a row's space, key and value.
+pub(crate) type RowTest = fn(Space, &[u8], &[u8]) -> bool;
 
 /// The defaults suit a node with some GiB of memory.
 #[derive(Clone, Debug)]
@@ -36,6 +41,8 @@ pub struct Options {
     /// Called on the engine's own threads when the engine becomes idle, for allocators that keep
     /// memory for each thread.
     pub on_idle: fn(),
+    /// Whether earlier releases would misread a row. The store raises its format before it writes the first such row.
+    pub needs_newest_format: RowTest,
     /// Reports writes as synced without syncing the journal and the segments. A power cut then
     /// loses acknowledged writes; a killed process still loses none. Only for comparisons with
     /// stores that do the same.
@@ -62,6 +69,7 @@ impl Default for Options {
             read_threads: 128,
             idle_flush_after: Duration::from_secs(5),
             on_idle: || {},
+            needs_newest_format: |_, _, _| false,
             unsafe_no_sync: false,
             #[cfg(feature = "planted")]
             skip_sync: None,

@@ -18,12 +18,13 @@ use parking_lot::{Condvar, Mutex};
 use tracing::error;
 
 use crate::completions::{Completions, StoreFailure};
+use crate::data_dir::FormatFile;
 use crate::journal::Journal;
 use crate::loss::LossMarker;
-use crate::options::Options;
-use crate::rows::RowStore;
+use crate::options::{Options, RowTest};
+use crate::rows::{KeyspaceId, RowStore};
 use crate::space::FreeSpace;
-use crate::write_queue::WriteQueue;
+use crate::write_queue::{QueuedChange, WriteQueue};
 
 #[derive(Debug, Default)]
 struct SyncState {
@@ -77,6 +78,8 @@ pub(crate) struct Syncer {
     state: Mutex<SyncState>,
     wake: Condvar,
     pub(crate) queue: WriteQueue,
+    pub(crate) format: FormatFile,
+    needs_newest_format: RowTest,
     failed: AtomicBool,
     syncs: AtomicU64,
     idle_flush_after: Duration,
@@ -89,6 +92,7 @@ pub(crate) struct Syncer {
 impl Syncer {
     pub(crate) fn new(
         options: &Options,
+        format: FormatFile,
         space: Arc<FreeSpace>,
         loss: Arc<LossMarker>,
         completions: Arc<dyn Completions>,
@@ -97,6 +101,8 @@ impl Syncer {
             state: Mutex::default(),
             wake: Condvar::new(),
             queue: WriteQueue::default(),
+            format,
+            needs_newest_format: options.needs_newest_format,
             failed: AtomicBool::new(false),
             syncs: AtomicU64::new(0),
             idle_flush_after: options.idle_flush_after,
@@ -115,10 +121,28 @@ impl Syncer {
                 return false;
             }
             // The batches have left the queue, so after a panic no later one may be reported as written.
-            let committed = catch_unwind(AssertUnwindSafe(|| rows.commit(changes.drain(..))))
+            let commit = || {
+                self.raise_format_for(changes)?;
+                rows.commit(changes.drain(..))
+            };
+            let committed = catch_unwind(AssertUnwindSafe(commit))
                 .unwrap_or_else(|_| Err(StoreFailure::once("writing the journal", &"the row store panicked")));
             committed.map_err(|failure| self.fail(failure)).is_ok()
         });
+    }
+
+    /// An earlier release must refuse the store before the journal has a row that it would misread.
+    fn raise_format_for(&self, changes: &[QueuedChange]) -> Result<(), StoreFailure> {
+        let is_newer = |change: &QueuedChange| match change {
+            (KeyspaceId::Space(space), key, Some(value)) => (self.needs_newest_format)(*space, key, value),
+            _ => false,
+        };
+        if self.format.is_raised() || !changes.iter().any(is_newer) {
+            return Ok(());
+        }
+        self.format
+            .raise()
+            .map_err(|error| StoreFailure::once("raising the format of the store", &error))
     }
 
     /// Has the thread write and sync the batches up to this one.

@@ -30,6 +30,10 @@ const REASON_BYTES_MAX: usize = 1024;
 const SIGNATURE_BYTES_MAX: usize = 128;
 const VERSION: u8 = 2;
 
+/// [`JoinMessage::AskLevel`] travels as a refusal with this text, which must never change. So a release that does not
+/// know the question stops, and shows its operator the reason.
+const LEVEL_QUESTION: &str = "the cluster uses versions, and this release does not have them; upgrade this node";
+
 /// One message.
 #[derive(Debug)]
 pub enum JoinMessage {
@@ -63,6 +67,10 @@ pub enum JoinMessage {
     Refused { reason: String },
     /// The cluster cannot admit the node now.
     Later { reason: String },
+    /// A cluster that uses versions asks this after `Register` (rule V12).
+    AskLevel,
+    /// The newest format level that the joining node understands.
+    Level(u32),
 }
 
 /// What a member needs to start.
@@ -152,6 +160,14 @@ impl JoinMessage {
                     put_bytes(&mut out, &founded.member_list);
                 }
             }
+            Self::AskLevel => {
+                out.push(4);
+                put_bytes(&mut out, LEVEL_QUESTION.as_bytes());
+            }
+            Self::Level(level) => {
+                out.push(10);
+                out.extend_from_slice(&level.to_le_bytes());
+            }
             Self::Refused { reason } | Self::Later { reason } => {
                 out.push(if matches!(self, Self::Refused { .. }) { 4 } else { 8 });
                 let mut end = reason.len().min(REASON_BYTES_MAX);
@@ -199,8 +215,9 @@ impl JoinMessage {
                 keys: later_file(&mut fields)?,
                 member_list: later_file(&mut fields)?,
             })),
-            4 => Self::Refused {
-                reason: printable(&fields.text(REASON_BYTES_MAX)?),
+            4 => match printable(&fields.text(REASON_BYTES_MAX)?) {
+                reason if reason == LEVEL_QUESTION => Self::AskLevel,
+                reason => Self::Refused { reason },
             },
             5 => Self::Challenge {
                 cluster: ClusterId(fields.u128()?),
@@ -219,6 +236,7 @@ impl JoinMessage {
             8 => Self::Later {
                 reason: printable(&fields.text(REASON_BYTES_MAX)?),
             },
+            10 => Self::Level(fields.u32()?),
             _ => return Err(Malformed),
         };
         fields.end()?;

@@ -122,6 +122,11 @@ impl ClusterLink {
         self.connections.get().map(NodeConnections::status).unwrap_or_default()
     }
 
+    pub(super) fn addresses_below(&self, level: u16) -> Vec<String> {
+        let connections = self.connections.get();
+        connections.map_or_else(Vec::new, |connections| connections.addresses_below(level))
+    }
+
     pub(super) fn cached_placement(&self, to: Position) -> Option<(Partition, Vec<NodeId>)> {
         self.machine.lock().key_route(read_clocks(self.started), to)
     }

@@ -121,6 +121,12 @@ impl RunningGateway {
         self.inner.link().nodes()
     }
 
+    /// The addresses of the connected nodes that do not understand this format level.
+    #[must_use]
+    pub fn nodes_below(&self, level: u16) -> Vec<String> {
+        self.inner.link().addresses_below(level)
+    }
+
     /// The size of the cluster. `None`: no node has told it yet.
     #[must_use]
     pub fn cluster_size(&self) -> Option<ClusterSize> {

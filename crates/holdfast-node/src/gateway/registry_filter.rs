@@ -9,7 +9,7 @@
 
 use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::content::StoredBody;
-use holdfast_core::types::ids::SYSTEM_BUCKET;
+use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use holdfast_core::wire::request::{Answer, PageEntry, Put, PutValue, Request};
 
@@ -21,8 +21,12 @@ const ROOT_KEY_ROW: &str = "s/secret/root-key";
 /// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation.
 const NODES_ROWS: [&str; 4] = [SECRET_ROWS, "s/token-key", "s/replaced/", "s/signed-out/"];
 
-/// A request names its bucket twice, and either name counts.
 pub(crate) fn concerns_registry(request: &Request) -> bool {
+    named_buckets(request).any(|id| id == SYSTEM_BUCKET)
+}
+
+/// A request names its bucket twice, and either name counts.
+pub(crate) fn named_buckets(request: &Request) -> impl Iterator<Item = BucketId> {
     let (settings, key) = match request {
         Request::Put(put) => (&put.settings, Some(&put.key)),
         Request::Get(get) => (&get.settings, Some(&get.key)),
@@ -32,7 +36,7 @@ pub(crate) fn concerns_registry(request: &Request) -> bool {
         Request::List(list) => (&list.settings, None),
         Request::Count(settings) => (settings, None),
     };
-    settings.id == SYSTEM_BUCKET || key.is_some_and(|key| key.bucket == SYSTEM_BUCKET)
+    key.map(|key| key.bucket).into_iter().chain([settings.id])
 }
 
 pub(crate) fn may_read(row_key: &str) -> bool {

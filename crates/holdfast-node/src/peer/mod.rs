@@ -75,6 +75,11 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
+    /// Members whose newest format level is lower are refused (rule V12).
+    fn member_level_min(&self) -> u16 {
+        1
+    }
+
     /// The members as this node knows them, for a node with which it has no session.
     fn member_list(&self) -> Vec<u8> {
         Vec::new()
@@ -251,6 +256,13 @@ impl Shared {
                 theirs.format_levels.0, theirs.format_levels.1, levels.0, levels.1
             ));
         }
+        let is_gateway = matches!(theirs.lane, Lane::GatewaySmall | Lane::GatewayBulk);
+        if !is_gateway && theirs.format_levels.1 < self.receiver.member_level_min() {
+            return Some(format!(
+                "the cluster uses versions, and node {} runs a release without them; upgrade that node",
+                theirs.node
+            ));
+        }
         None
     }
 
@@ -362,6 +374,13 @@ impl PeerConnections {
     /// tokio runtime.
     pub fn set_members(&self, members: Vec<PeerAddress>) {
         self.shared.set_members(members);
+    }
+
+    /// Ends both sessions with a member, so that the two nodes greet each other anew.
+    pub fn disconnect(&self, id: NodeId) {
+        self.shared.accepted.disconnect(id);
+        // Dialled sessions cannot be told apart, so all of them move to new connections. That loses no message.
+        std::mem::take(&mut *self.shared.reconnect.lock()).send_replace(());
     }
 
     /// Asks which member listens at an address, and dials it there unless it is connected.

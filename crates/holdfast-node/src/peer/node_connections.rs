@@ -138,6 +138,14 @@ impl NodeConnections {
             .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < 2)
     }
 
+    /// The addresses of the connected nodes below this format level.
+    pub fn addresses_below(&self, level: u16) -> Vec<String> {
+        let nodes = self.nodes.read();
+        let hosts = nodes.values().map(|(host, _)| host);
+        let older = hosts.filter(|host| host.outbox.is_up() && host.level.load(Ordering::Relaxed) < level);
+        older.map(|host| host.address.lock().clone()).collect()
+    }
+
     /// The first connected node of at least this format level, searched in a circle from this id.
     pub fn next_of_level(&self, level: u16, from: NodeId) -> Option<NodeId> {
         let nodes = self.nodes.read();

@@ -11,21 +11,18 @@ use holdfast_core::node::Input;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
 use holdfast_core::types::time::Now;
-use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::load::{Load, LoadToken};
-use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, ReadFault, WriteFault};
 use holdfast_store::{ChunkSlice, Completions, LoadedRows, StoreFailure};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::{Core, Inner, StopReason};
 use crate::clock::unix_ms;
-use crate::gateway::level_1::fault_of_level_2;
 use crate::lease_protocol::is_lease_message;
 use crate::peer::{Hello, PeerReceiver, SendOutcome};
+use crate::runtime::gateways::older::adapt_reply;
 use crate::runtime::leases::Requester;
 use crate::runtime::members::address_book::is_moves_message;
 
@@ -194,21 +191,7 @@ impl Inner {
         match effect {
             Effect::Send(to, mut envelope) => {
                 let Some(peers) = self.peers.get() else { return };
-                if let Some(fault) = fault_of_level_2(&mut envelope.message)
-                    && peers.is_gateway_below(to, 2)
-                {
-                    // The client tries again, and by then the gateway has read the bucket anew.
-                    *fault = WriteFault::Overloaded;
-                }
-                if let Message::ForwardReply {
-                    answer: Answer::ReadFailed(fault @ ReadFault::Lost),
-                    ..
-                } = &mut envelope.message
-                    && peers.is_gateway_below(to, SHARING_LEVEL)
-                {
-                    // An older gateway could not decode the answer, and would wait until its deadline.
-                    *fault = ReadFault::Damaged;
-                }
+                adapt_reply(&mut envelope.message, |level| peers.is_gateway_below(to, level));
                 self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
                 match peers.send(to, head, payload) {
@@ -239,7 +222,10 @@ impl Inner {
             // `feed` has published it, and `members::changes::follow` does the rest.
             Effect::LayoutChanged(_) => {}
             // `feed` has published the new registry.
-            Effect::RegistryChanged(_) => self.registry_changes.send_replace(()),
+            Effect::RegistryChanged(_) => {
+                self.disconnect_older_members();
+                self.registry_changes.send_replace(());
+            }
         }
     }
 
@@ -369,6 +355,10 @@ impl PeerReceiver for PeerEvents {
                 .check_gateway(&gateway, is_idle)
                 .await
         })
+    }
+
+    fn member_level_min(&self) -> u16 {
+        self.inner.upgrade().map_or(1, |inner| inner.member_level_min())
     }
 
     fn member_list(&self) -> Vec<u8> {

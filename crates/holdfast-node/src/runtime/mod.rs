@@ -34,6 +34,7 @@ pub use config::{
 };
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use keys::RotationError;
+pub use members::levels::OlderMember;
 pub use members::search::NoMajority;
 pub use shutdown::StopError;
 pub use start_error::StartError;
@@ -95,6 +96,8 @@ struct Inner {
     peers: OnceLock<PeerConnections>,
     client: OnceLock<WeakClusterClient>,
     gateway_tasks: Arc<Semaphore>,
+    gateway_log: peer::LogLimiter,
+    message_life_ms: u64,
     gossip_socket: OnceLock<GossipSocket>,
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
     disk_reported_us: AtomicU64,
@@ -184,6 +187,8 @@ impl RunningNode {
             peers: OnceLock::new(),
             client: OnceLock::new(),
             gateway_tasks: Arc::new(Semaphore::new(gateways::messages::GATEWAY_TASKS_MAX)),
+            gateway_log: peer::LogLimiter::default(),
+            message_life_ms: config.gc.message_life_ms,
             gossip_socket: OnceLock::new(),
             disk_reported_us: AtomicU64::new(0),
             autopilot: Mutex::default(),
@@ -255,6 +260,12 @@ impl RunningNode {
     #[must_use]
     pub fn entries_unreadable(&self) -> u64 {
         self.inner.lock_core().node.entries_unreadable()
+    }
+
+    /// How long a message between nodes may live, in milliseconds (rule G1).
+    #[must_use]
+    pub fn message_life_ms(&self) -> u64 {
+        self.inner.message_life_ms
     }
 
     /// This member's id.
@@ -395,6 +406,10 @@ fn open_store(
     if had == StoreHistory::Present && disk_lost.is_none() && !holdfast_store::store_exists(&directory) {
         return Err(StartError::StoreMissing(directory));
     }
+    let options = holdfast_store::Options {
+        needs_newest_format: members::levels::is_row_of_versions,
+        ..options
+    };
     Ok((
         Engine::open(&directory, options, completions).map_err(StartError::Store)?,
         had,

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_core::types::storage::{Space, WriteSeq};
+use holdfast_core::types::storage::{Batch, Space, Storage, WriteSeq};
 use holdfast_store::{Engine, OpenError, Options};
 
 use crate::subject::{OnDisk, Recorder, Subject, TempDir, chunk, open_engine};
@@ -87,15 +87,37 @@ fn a_directory_that_must_not_be_touched_is_refused() {
 fn a_newer_format_is_refused() {
     let mut subject = OnDisk::new("newer");
     subject.close();
-    fs::write(subject.directory.join("FORMAT"), "holdfast-store 2\n").expect("written");
+    fs::write(subject.directory.join("FORMAT"), "holdfast-store 3\n").expect("written");
     assert!(matches!(
         refused(&subject.directory),
         OpenError::NewerFormat {
-            found: 2,
-            supported: 1,
+            found: 3,
+            supported: 2,
             ..
         }
     ));
+}
+
+#[test]
+fn the_format_is_raised_by_the_first_row_that_needs_it_and_stays() {
+    let options = Options {
+        needs_newest_format: |_, key, _| key == b"newer",
+        ..Options::default()
+    };
+    let mut subject = OnDisk::with_options("raised", options);
+    let file = subject.directory.join("FORMAT");
+    for (key, format) in [("plain", 1), ("newer", 2), ("plain", 2)] {
+        let mut batch = Batch::default();
+        batch.put(Space::Rows, key.as_bytes().to_vec(), b"value".to_vec());
+        subject.engine().write(batch);
+        assert_eq!(
+            fs::read_to_string(&file).expect("read"),
+            format!("holdfast-store {format}\n")
+        );
+        subject.close();
+        subject.open();
+        assert_eq!(subject.engine().has_newest_format(), format == 2);
+    }
 }
 
 /// Without one small file, fjall removes all rows, or those of one keyspace, and opens as if

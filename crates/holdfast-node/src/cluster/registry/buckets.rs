@@ -5,8 +5,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{
+    AttributeStore, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict,
+    Versioning,
+};
 use holdfast_core::types::ids::{NodeId, RequestId, Tick};
+use holdfast_core::types::lock::DefaultRetention;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
 
@@ -18,6 +22,9 @@ use crate::random::random_u128;
 
 /// A deletion that has stalled for this long is resumed by the next request for its bucket.
 const DELETION_STALLED_MS: u64 = 60_000;
+
+/// A bucket with object lock has at least this many copies, so that no single disk decides over a version (rule V8).
+pub const LOCKED_COPIES_MIN: u8 = 3;
 
 /// Settings of a new bucket. `None`: the default.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +45,10 @@ pub struct CreateBucket {
     pub sloppy: Option<bool>,
     /// Whether every operation is linearizable (rule C5).
     pub strict: bool,
+    /// Whether it keeps versions, and whether they can be locked.
+    pub versioning: Versioning,
+    /// The retention of new versions. It needs object lock.
+    pub default_retention: Option<DefaultRetention>,
 }
 
 /// The outcome of creating a bucket.
@@ -93,7 +104,8 @@ impl ClusterClient {
         }
     }
 
-    async fn read_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
+    /// The bucket of this name as a majority has it now, whatever is cached.
+    pub async fn read_bucket(&self, name: &str) -> Result<Option<Arc<Bucket>>, ReadFault> {
         let (mut row, _) = self.read_entry(bucket_row_key(name)).await?;
         if let Some(bucket) = existing(row.entry())
             && bucket.state == BucketState::Deleting
@@ -160,11 +172,23 @@ impl ClusterClient {
         bucket: &Bucket,
         change: impl Fn(&mut BucketAccess) + Sync,
     ) -> Result<BucketAccess, WriteError> {
-        let (stored, tick) = self.change_bucket_row(bucket, |row| change(&mut row.access)).await?;
+        let stored = self
+            .change_bucket_everywhere(bucket, |row| change(&mut row.access))
+            .await?;
+        Ok(stored.access.clone())
+    }
+
+    /// Like [`Self::change_bucket`], but returns only once the change holds everywhere.
+    pub async fn change_bucket_everywhere(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut Bucket) + Sync,
+    ) -> Result<Arc<Bucket>, WriteError> {
+        let (stored, tick) = self.change_bucket_row(bucket, change).await?;
         if stored.settings.version > 1 {
             self.await_holders(&bucket_row_key(&bucket.name), tick).await;
         }
-        Ok(stored.access.clone())
+        Ok(stored)
     }
 
     /// Updates a bucket's registry row. It does not wait for the holders of leases, so other servers may
@@ -254,6 +278,7 @@ impl CreateBucket {
                 w: self.w.unwrap_or(majority),
                 sloppy: self.sloppy.unwrap_or(true) && !self.strict,
                 strict: self.strict,
+                versioning: self.versioning,
             },
             owner: self.owner.clone(),
             created_ms: unix_ms(),
@@ -263,6 +288,15 @@ impl CreateBucket {
             access: BucketAccess {
                 ownership: self.ownership.clone(),
                 ..BucketAccess::default()
+            },
+            versions: if self.versioning.has_versions() {
+                BucketVersions {
+                    changed_in: 1,
+                    default_retention: self.default_retention,
+                    attributes: AttributeStore::Moved { since_ms: 0 },
+                }
+            } else {
+                BucketVersions::default()
             },
         })
     }

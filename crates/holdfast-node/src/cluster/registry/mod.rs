@@ -1,7 +1,7 @@
 //! Reads and changes rows of the registry (rule B3). Changes of a row are serialized, whichever nodes
 //! coordinate them.
 //!
-//! The rows are `buckets` (listed by `bucket_list`), `access_keys` and `settings`. `leases` says how
+//! The rows are `buckets` (listed by `bucket_list`), `access_keys` and `settings` (kept by `pins`). `leases` says how
 //! long a cached row is trusted, and `lookups` reads the rows that are unknown or expired.
 
 pub(super) mod access_keys;
@@ -9,6 +9,7 @@ pub(super) mod bucket_list;
 pub(super) mod buckets;
 pub(super) mod leases;
 pub(super) mod lookups;
+pub(super) mod pins;
 mod settings;
 
 use std::time::Instant;
@@ -19,7 +20,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, RequestId, Tick};
 use holdfast_core::wire::registry_change::{CHANGE_ATTEMPTS_MAX, RegistryRow};
 use holdfast_core::wire::request::{
-    GetOutcome, List, PageEntry, Put, PutOutcome, ReadFault, StateChange, WriteError, WriteFault,
+    GetOutcome, List, Listed, PageEntry, Put, PutOutcome, ReadFault, StateChange, WriteError, WriteFault,
 };
 use tracing::warn;
 
@@ -99,6 +100,7 @@ impl ClusterClient {
                     delimiter,
                     after,
                     count_max: 1_000,
+                    what: Listed::Objects,
                 })
                 .await?;
             for entry in page.entries {
@@ -121,9 +123,18 @@ impl ClusterClient {
         key: String,
         change: &(dyn Fn(Option<&RegistryEntry>) -> Option<RegistryEntry> + Sync),
     ) -> Result<ChangedEntry, WriteError> {
+        self.change_row(key, &|row| change(row.entry())).await
+    }
+
+    /// Like [`Self::change_entry`], but `change` may also edit the extensions of the row that it is given.
+    async fn change_row(
+        &self,
+        key: String,
+        change: &(dyn Fn(&mut RegistryRow) -> Option<RegistryEntry> + Sync),
+    ) -> Result<ChangedEntry, WriteError> {
         for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let (row, coordinator) = self.read_entry(key.clone()).await.map_err(unread)?;
-            let Some(entry) = change(row.entry()) else {
+            let (mut row, coordinator) = self.read_entry(key.clone()).await.map_err(unread)?;
+            let Some(entry) = change(&mut row) else {
                 return Ok(ChangedEntry {
                     entry: row.entry().cloned(),
                     is_written: false,

@@ -140,3 +140,18 @@ async fn receive_message(reader: &mut FrameReader) -> Result<JoinMessage, Challe
         Err(_) => Err(ChallengeFailure::Disconnected("it did not answer in time".into())),
     }
 }
+
+/// Refuses a node whose newest format level is below this one. A release that does not know the question disconnects.
+pub async fn require_level(
+    level_min: u16,
+    reader: &mut FrameReader,
+    writer: &mut FrameWriter,
+) -> Result<(), ChallengeFailure> {
+    send_message(writer, &JoinMessage::AskLevel).await?;
+    match receive_message(reader).await {
+        Ok(JoinMessage::Level(level)) if level >= level_min.into() => Ok(()),
+        _ => Err(ChallengeFailure::Later(format!(
+            "the cluster uses versions, and the node did not confirm format level {level_min}; upgrade it"
+        ))),
+    }
+}

@@ -9,7 +9,7 @@ pub(super) mod challenge;
 
 use super::message::{FoundedReply, JoinMessage};
 use super::registration::{NODES_MAX, NodeDescription};
-use crate::founding::admission::challenge::{ChallengeFailure, ProofKeys, challenge, send_message};
+use crate::founding::admission::challenge::{ChallengeFailure, ProofKeys, challenge, require_level, send_message};
 use crate::peer::{FrameReader, FrameWriter, LogLimiter, UnauthenticatedHandler};
 use async_trait::async_trait;
 use holdfast_core::types::ids::NodeId;
@@ -38,6 +38,11 @@ pub(crate) struct Applicant {
 #[async_trait]
 pub(crate) trait Admitter: Send + Sync + 'static {
     async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure>;
+    /// Nodes whose newest format level is lower are refused (rule V12).
+    fn level_min(&self) -> u16 {
+        1
+    }
+
     /// Makes the node's id durable. Returns it with the message `Registered`.
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure>;
     /// Waits until the node can start, and returns what it needs for that.
@@ -124,6 +129,9 @@ impl JoinService {
     ) -> Result<(), ChallengeFailure> {
         let applicant = challenge(&self.admitter.proof_keys().await?, reader, writer).await?;
         drop(unproved);
+        if let level_min @ 2.. = self.admitter.level_min() {
+            require_level(level_min, reader, writer).await?;
+        }
         let (node, registered) = self.admitter.register(&applicant).await?;
         send_message(writer, &registered).await?;
         let answer = tokio::select! {

@@ -16,6 +16,7 @@ use crate::tls::authority::fingerprint;
 use crate::tls::authority_pin::{TrustedAuthority, WrongAuthority};
 use crate::tls::{ALPN_JOIN, anonymous_client_config, any_member_name};
 use holdfast_core::types::ids::{ClusterId, NodeId};
+use holdfast_core::wire::FORMAT_LEVEL;
 use rustls::pki_types::CertificateDer;
 use std::io;
 use std::sync::Arc;
@@ -124,7 +125,12 @@ pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<Register
         description: joining.description.clone(),
     };
     send(&mut writer, &register).await?;
-    match receive(&mut reader, ANSWER_BYTES_MAX).await? {
+    let mut answer = receive(&mut reader, ANSWER_BYTES_MAX).await?;
+    if matches!(answer, JoinMessage::AskLevel) {
+        send(&mut writer, &JoinMessage::Level(FORMAT_LEVEL.into())).await?;
+        answer = receive(&mut reader, ANSWER_BYTES_MAX).await?;
+    }
+    match answer {
         JoinMessage::Registered {
             node,
             founder,

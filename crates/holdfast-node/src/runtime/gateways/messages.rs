@@ -59,6 +59,12 @@ impl Inner {
                 self.leases.holders.lock().add(gateway, Instant::now());
                 self.spawn_for_gateway(|node| node.serve_registry(*hello, envelope));
             }
+            Message::Forward { op, request, .. }
+                if let Some(answer) = self.refuse_older_gateway(hello, &request.what) =>
+            {
+                let message = Message::ForwardReply { op: *op, answer };
+                self.reply_to_gateway(gateway, Envelope { message, ..envelope });
+            }
             // A gateway may forward client requests, answer a home that asks whether a write is
             // still wanted, and look up nodes. Nothing else.
             Message::Forward { .. } | Message::LeaseGrant { .. } | Message::Find { .. } => {
@@ -66,6 +72,11 @@ impl Inner {
             }
             _ => warn!(%gateway, "ignored a message that gateways must not send; check who runs this gateway"),
         }
+    }
+
+    fn reply_to_gateway(&self, gateway: NodeId, mut reply: Envelope) {
+        reply.header.deadline_ms = 0;
+        self.apply_effect(Effect::Send(gateway, reply));
     }
 
     fn spawn_for_gateway<F: Future<Output = ()> + Send + 'static>(
@@ -118,8 +129,7 @@ impl RunningNode {
             _ => refused(WriteFault::Damaged),
         };
         envelope.message = Message::ForwardReply { op: *op, answer };
-        envelope.header.deadline_ms = 0;
-        self.inner.apply_effect(Effect::Send(hello.node, envelope));
+        self.inner.reply_to_gateway(hello.node, envelope);
     }
 
     async fn read_registry(&self, hello: &Hello, read: ClientRequest) -> Answer {
@@ -134,6 +144,7 @@ impl RunningNode {
     /// because a hash of the row with the fingerprint tells rows apart as well.
     async fn prepare_row(&self, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
+        self.check_locks(&row).await?;
         put.settings = system_settings(self.layout().serving().count());
         if let (RegistryEntry::Key(key), PutValue::Object { body, .. }) = (&mut row.entry, &mut put.value)
             && is_withheld(&key.secret)

@@ -68,12 +68,14 @@ impl NodeLeases {
         self.levels.lock().insert(member.node, member.format_levels.1);
     }
 
+    /// The format level of a member as of its last greeting.
+    pub(super) fn level_of(&self, member: NodeId) -> Option<u16> {
+        self.levels.lock().get(&member).copied()
+    }
+
     /// Whether a member knows these messages.
     fn is_upgraded(&self, member: NodeId) -> bool {
-        self.levels
-            .lock()
-            .get(&member)
-            .is_some_and(|level| *level >= LEASES_LEVEL)
+        self.level_of(member) >= Some(LEASES_LEVEL)
     }
 
     /// Whether a member runs release 0.1, beside which the registry changes without rounds.

@@ -207,6 +207,10 @@ impl Admitter for AdmittingMember {
         })
     }
 
+    fn level_min(&self) -> u16 {
+        self.node.upgrade().map_or(1, |inner| inner.member_level_min())
+    }
+
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
         let (node, new) = (self.node()?, applicant.description.clone());
         // An earlier release drew the ids of the founding members at random.

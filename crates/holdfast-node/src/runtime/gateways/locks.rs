@@ -1,0 +1,50 @@
+//! The changes of the registry by which a gateway could undo an object lock, and which nodes refuse (rules V8, V12).
+//!
+//! A gateway of this release checks them itself. An older one does not know of locks, and a gateway may run on a machine
+//! that is trusted less than the nodes.
+
+use holdfast_core::registry::RegistryEntry;
+use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
+use holdfast_core::types::condition::Unmet;
+use holdfast_core::wire::format::rows::EntryRow;
+use holdfast_core::wire::request::{ReadFault, WriteFault};
+
+use crate::cluster::{CLUSTER_KEYS, LOCKED_COPIES_MIN, NAMED_KEYS};
+use crate::runtime::RunningNode;
+
+/// A gateway that has only lost a race reads the row again after this fault, and then decides anew.
+const OUTDATED: WriteFault = WriteFault::Unmet(Unmet::OtherObject);
+
+impl RunningNode {
+    pub(super) async fn check_locks(&self, row: &EntryRow) -> Result<(), WriteFault> {
+        let is_allowed = match &row.entry {
+            RegistryEntry::Bucket(new) if new.needs_versions_level() && !self.members_without_versions().is_empty() => {
+                return Err(WriteFault::NeedsUpgrade);
+            }
+            RegistryEntry::Bucket(new) => self.keeps_lock(new).await,
+            RegistryEntry::Setting(new) if new.name.starts_with(NAMED_KEYS) => self.client.keeps_pins(row).await,
+            // A gateway creates the first cluster key. Only nodes replace the master key.
+            RegistryEntry::Setting(new) if new.name == CLUSTER_KEYS => {
+                let stored = self.client.confirmed_setting(CLUSTER_KEYS).await;
+                stored.map(|stored| stored.is_none() || stored == new.value)
+            }
+            _ => Ok(true),
+        };
+        match is_allowed {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(OUTDATED),
+            Err(_) => Err(WriteFault::Overloaded),
+        }
+    }
+
+    async fn keeps_lock(&self, new: &Bucket) -> Result<bool, ReadFault> {
+        let is_locked = |bucket: &Bucket| bucket.settings.versioning == Versioning::Locked;
+        let stored = self.client.bucket(&new.name).await?;
+        if let Some(old) = stored.filter(|old| is_locked(old)) {
+            let placement = |bucket: &Bucket| (bucket.settings.id, bucket.settings.shards, bucket.settings.n);
+            return Ok(is_locked(new) && placement(new) == placement(&old));
+        }
+        let copies = self.layout().n_of(new.settings.copies());
+        Ok(!is_locked(new) || new.state != BucketState::Live || copies.iter().all(|n| *n >= LOCKED_COPIES_MIN))
+    }
+}

@@ -1,0 +1,114 @@
+//! When a cluster may begin to use versions, and what it refuses from then on (rule V12).
+//!
+//! A store raises its format with the first row that an earlier release would misread. The row of the first bucket
+//! with versions is one, and it reaches every member.
+//!
+//! **Invariant**: a node whose store is raised has no session with an older member, and admits none.
+//!
+//! **Weak**: what members were last seen to run is kept only in memory. If all nodes restart while one is down, the
+//! first use of versions must wait for that one.
+
+use holdfast_core::layout::MemberRole;
+use holdfast_core::registry::RegistryEntry;
+use holdfast_core::types::ids::SYSTEM_BUCKET;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::VERSIONS_LEVEL;
+use holdfast_core::wire::format::hint::decode_hint;
+use holdfast_core::wire::format::record::{RECORD_VERSION, record_in_row};
+use holdfast_core::wire::format::rows::decode_entry;
+
+use crate::runtime::{Inner, RunningNode};
+
+/// A member that keeps the cluster from using versions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OlderMember {
+    /// Its name.
+    pub name: String,
+    /// False: it has not been seen since this node started, so its release is unknown.
+    pub is_seen: bool,
+}
+
+/// Whether a release without versions would misread this row. A null record is not decoded, because every put has
+/// one. If it has a marker or an amendment, that release reports it as damaged.
+pub(in crate::runtime) fn is_row_of_versions(space: Space, key: &[u8], value: &[u8]) -> bool {
+    let is_newer = |record: &[u8]| record.first().is_some_and(|format| *format != RECORD_VERSION);
+    match space {
+        Space::Versions | Space::HintVersions => true,
+        Space::Rows => record_in_row(value).is_ok_and(is_newer),
+        Space::Hints => decode_hint(value).is_ok_and(|hint| !hint.record.version().is_null()),
+        // The value is tested first, because nearly every body fails that test by its first byte.
+        Space::Bodies => {
+            matches!(decode_entry(value), Ok(RegistryEntry::Bucket(bucket)) if bucket.needs_versions_level())
+                && Place::parse(key).is_some_and(|(place, _)| place.bucket == SYSTEM_BUCKET)
+        }
+        _ => false,
+    }
+}
+
+impl RunningNode {
+    /// Whether this node knows that the cluster has begun to use versions.
+    #[must_use]
+    pub fn has_used_versions(&self) -> bool {
+        self.inner.engine.has_newest_format()
+    }
+
+    /// The members that keep the cluster from its first use of versions. A member that is down counts with the release
+    /// that it was last seen to run.
+    #[must_use]
+    pub fn members_without_versions(&self) -> Vec<OlderMember> {
+        if self.has_used_versions() {
+            return Vec::new();
+        }
+        let (layout, up) = (self.layout(), self.members_up());
+        let others = self.members().into_iter().filter(|member| member.node != self.node());
+        let older = others.filter_map(|seen| {
+            layout.role(seen.node).filter(|role| *role != MemberRole::Gone)?;
+            let by_gossip = seen.facts.map(|facts| facts.format_level);
+            let by_greeting = self.inner.leases.level_of(seen.node);
+            // Gossip may lag behind a restart, but only gossip tells of a member without a session.
+            let level = if up.contains(&seen.node) {
+                by_greeting.or(by_gossip)
+            } else {
+                by_gossip.or(by_greeting)
+            };
+            let name = layout.member(seen.node)?.name.clone();
+            (level < Some(VERSIONS_LEVEL)).then_some(OlderMember {
+                name,
+                is_seen: level.is_some(),
+            })
+        });
+        older.collect()
+    }
+
+    /// Whether a gateway that cannot read buckets with versions is connected to this node.
+    #[must_use]
+    pub fn has_gateway_without_versions(&self) -> bool {
+        let peers = self.inner.peers.get();
+        peers.is_some_and(|peers| peers.has_gateway_below(VERSIONS_LEVEL))
+    }
+}
+
+impl Inner {
+    /// The lowest format level that a member may have.
+    pub(in crate::runtime) fn member_level_min(&self) -> u16 {
+        if self.engine.has_newest_format() {
+            VERSIONS_LEVEL
+        } else {
+            1
+        }
+    }
+
+    /// Ends the sessions with older members. There are some if a member went back to an earlier release while it was
+    /// cut off from the node that allowed the first use of versions.
+    pub(in crate::runtime) fn disconnect_older_members(&self) {
+        let Some(peers) = self.peers.get().filter(|_| self.engine.has_newest_format()) else {
+            return;
+        };
+        for member in self.layout().members() {
+            if peers.is_up(member.id) && self.leases.level_of(member.id) < Some(VERSIONS_LEVEL) {
+                peers.disconnect(member.id);
+            }
+        }
+    }
+}
