@@ -1,6 +1,7 @@
 //! Applies the lifecycle rules of each bucket: after every midnight UTC, and when they have changed.
 //!
-//! A step of a pass lists a page, deletes a batch of objects, or aborts an upload.
+//! A step of a pass lists a page, expires one version each of a batch of keys, or aborts an upload.
+//! `version_walk.rs` puts the versions of a key in order.
 //!
 //! **Invariant**: objects are deleted only by rules that a majority has confirmed within the last
 //! second, and by a time that the other members' clocks have had the chance to contradict.
@@ -15,17 +16,21 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::request::UploadInfo;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use metrics::{counter, describe_counter};
 use tracing::{info, warn};
 
 use super::await_registry;
 use super::runner::Job;
+use super::version_walk::VersionWalk;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::listing::{UploadPosition, page_of_keys, page_of_uploads, visible_in};
+use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_uploads, page_of_versions};
+use crate::operations::Successor;
 
 /// How often we check which passes are due. Gossip notices a wrong clock sooner (rule S4).
 const POLL_MS: u64 = 30_000;
@@ -56,6 +61,13 @@ impl PartialEq for BucketRules {
     }
 }
 
+/// The versions of a key that a listing has shown to be due, from old to new.
+struct DueKey {
+    key: String,
+    /// The current version has no successor.
+    versions: VecDeque<(VersionRank, Option<Successor>)>,
+}
+
 /// One pass through one bucket.
 pub(super) struct Pass {
     plan: BucketRules,
@@ -65,11 +77,11 @@ pub(super) struct Pass {
     confirmed: Option<Instant>,
     /// The prefixes of the rules that are listed to their end.
     prefixes_done: usize,
-    after_key: String,
+    walk: VersionWalk,
     /// `None` when all uploads are listed.
     after_upload: Option<UploadPosition>,
     /// What the last page has shown to be due.
-    due_keys: VecDeque<String>,
+    due_keys: VecDeque<DueKey>,
     due_uploads: VecDeque<UploadInfo>,
     /// Whether the pass has reached the end of the bucket without a change of the rules.
     is_whole: bool,
@@ -79,10 +91,13 @@ pub(super) struct Pass {
 
 impl Lifecycle {
     pub(super) fn new(backend: &Arc<Backend>) -> Self {
-        describe_counter!(EXAMINED, "Objects that this node has compared with lifecycle rules.");
+        describe_counter!(
+            EXAMINED,
+            "Objects and versions that this node has compared with lifecycle rules."
+        );
         describe_counter!(
             EXPIRED,
-            "Objects and uploads that this node has removed by lifecycle rules."
+            "Objects, versions and uploads that this node has expired by lifecycle rules."
         );
         describe_counter!(FAILURES, "Steps of lifecycle passes that failed and will be repeated.");
         counter!(FAILURES).absolute(0);
@@ -126,7 +141,7 @@ impl Job for Lifecycle {
             begun: Instant::now(),
             confirmed: None,
             prefixes_done: 0,
-            after_key: String::new(),
+            walk: VersionWalk::default(),
             after_upload: Some(UploadPosition::default()),
             due_keys: VecDeque::new(),
             due_uploads: VecDeque::new(),
@@ -180,9 +195,10 @@ impl Pass {
         if !self.confirm_rules(backend).await? {
             return Ok(ControlFlow::Break(()));
         }
+        let has_versions = self.plan.bucket.settings.versioning.has_versions();
         if !self.due_keys.is_empty() {
             self.expire_batch(backend, &rules).await;
-        } else if let Some(prefix) = rules.prefixes().get(self.prefixes_done) {
+        } else if let Some(prefix) = rules.prefixes(has_versions).get(self.prefixes_done) {
             self.list_keys(backend, &rules, prefix).await?;
         } else if let Some(upload) = self.due_uploads.pop_front() {
             let aborted = backend
@@ -199,33 +215,69 @@ impl Pass {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Finds the keys of the next page that may have expired.
+    /// Finds the versions of the next page that may have expired.
     async fn list_keys(&mut self, backend: &Backend, rules: &LifecycleRules, prefix: &str) -> BackendResult<()> {
         let bucket = &self.plan.bucket;
-        let page = page_of_keys(&backend.client, bucket, prefix, &self.after_key).await?;
-        counter!(EXAMINED).increment(page.entries.len() as u64);
-        for object in visible_in(&page) {
-            let earliest = backend.earliest_expiration(bucket, rules, &object);
-            if earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
-                self.due_keys.push_back(object.key.to_owned());
+        let query = VersionQuery {
+            prefix,
+            delimiter: "",
+            after: self.walk.position(),
+            count_max: PAGE_ENTRIES_MAX,
+        };
+        let page = page_of_versions(&backend.client, bucket, query).await?;
+        let listed: Vec<ListedVersion<'_>> = page.versions().collect();
+        let entries: Vec<_> = listed.iter().map(|one| (one.key, one.rank, one.modified_ms)).collect();
+        let (visits, is_over) = self
+            .walk
+            .take(&entries, page.next.as_ref().map(|next| next.key.as_str()));
+        for visit in visits {
+            counter!(EXAMINED).increment(visit.len() as u64);
+            let mut versions = VecDeque::new();
+            for (older, &(index, successor)) in visit.iter().enumerate() {
+                let version = &listed[index];
+                // A current marker stays as long as it hides something.
+                let is_needed = version.is_marker && successor.is_none() && versions.len() < older;
+                let earliest = backend.earliest_expiration(bucket, rules, version, successor);
+                if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
+                    versions.push_back((version.rank, successor));
+                }
+            }
+            if !versions.is_empty() {
+                let key = listed[visit[0].0].key.to_owned();
+                self.due_keys.push_back(DueKey { key, versions });
             }
         }
-        if page.next.is_none() {
-            self.prefixes_done += 1;
+        if is_over {
+            (self.prefixes_done, self.walk) = (self.prefixes_done + 1, VersionWalk::default());
         }
-        self.after_key = page.next.unwrap_or_default();
         Ok(())
     }
 
+    /// Expires the oldest due version of each of the next keys.
     async fn expire_batch(&mut self, backend: &Backend, rules: &LifecycleRules) {
-        let keys: Vec<String> = self.due_keys.drain(..AT_ONCE.min(self.due_keys.len())).collect();
-        let (bucket, at_ms) = (Arc::clone(&self.plan.bucket), self.at_ms);
-        let expiries: Vec<_> = keys
-            .iter()
-            .map(|key| backend.object(&bucket, key).expire(rules, at_ms))
-            .collect();
-        for result in join_all(expiries).await {
+        let keys: Vec<DueKey> = self.due_keys.drain(..AT_ONCE.min(self.due_keys.len())).collect();
+        let mut expiries = Vec::new();
+        for due in &keys {
+            expiries.push(self.expire_oldest(backend, rules, due));
+        }
+        let results = join_all(expiries).await;
+        for (mut due, result) in keys.into_iter().zip(results) {
+            due.versions.pop_front();
+            if result.is_err() {
+                // The newer versions wait for the next pass, because the age of this one counts from them.
+                self.walk.leave_long_key();
+            } else if !due.versions.is_empty() {
+                self.due_keys.push_back(due);
+            }
             self.note(result);
+        }
+    }
+
+    async fn expire_oldest(&self, backend: &Backend, rules: &LifecycleRules, due: &DueKey) -> BackendResult<bool> {
+        let object = backend.object(&self.plan.bucket, &due.key);
+        match due.versions.front() {
+            Some(&(rank, Some(successor))) => object.expire_noncurrent(rules, (rank, successor), self.at_ms).await,
+            _ => object.expire(rules, self.at_ms).await,
         }
     }
 
@@ -255,8 +307,9 @@ impl Pass {
             client.confirmed_setting(&setting_of(bucket)).await?
         };
         // The pass has an old copy of the bucket's row. If tags were changed for the first time since, it would
-        // judge by stale tags.
-        let is_same = |row: Arc<Bucket>| row.access.features == bucket.access.features;
+        // judge by stale tags. If versioning has changed, the homes would refuse its writes (rule V4).
+        let is_same =
+            |row: Arc<Bucket>| row.access.features == bucket.access.features && row.versions == bucket.versions;
         Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
     }
 

@@ -8,13 +8,15 @@ use axum::extract::{Path, State};
 use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringDay, ExpiringObject};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::configurations::BucketFeature;
 use holdfast_objects::error::{BackendResult, OperationError};
-use holdfast_objects::listing::{page_of_keys, visible_in};
+use holdfast_objects::listing::{ListedVersion, VersionPosition, VersionQuery, page_of_versions};
+use holdfast_objects::operations::Successor;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
 use super::InBucket;
 use super::configuration::document_of;
@@ -46,49 +48,90 @@ impl Forecast {
         from: &str,
     ) -> BackendResult<Option<String>> {
         let begun = Instant::now();
-        for prefix in rules.prefixes() {
-            let mut next = Some(from.to_owned());
+        for prefix in rules.prefixes(bucket.settings.versioning.has_versions()) {
+            let mut next = Some(VersionPosition {
+                key: from.to_owned(),
+                below: None,
+            });
+            let (mut key, mut successor) = (String::new(), None);
             while let Some(after) = next {
-                let page = page_of_keys(&backend.client, bucket, prefix, &after).await?;
-                for listed in visible_in(&page).collect::<Vec<_>>() {
-                    let (object, size) = (backend.object(bucket, listed.key), listed.content.size);
-                    let mut expiration = backend.earliest_expiration(bucket, rules, &listed);
-                    if expiration.is_some_and(|earliest| earliest.depends_on_tags)
-                        && BucketFeature::ChangedTags.is_in(bucket)
-                    {
-                        expiration = match object.tags().await {
-                            Err(OperationError::NoSuchKey(_)) => None,
-                            tags => object.expiration(rules, size, listed.modified_ms, &tags?),
-                        };
-                    }
-                    self.examined += 1;
-                    if let Some(expiration) = expiration {
-                        let (objects, bytes) = self.days.entry(expiration.at_ms.max(self.today_ms)).or_default();
-                        (*objects, *bytes) = (*objects + 1, *bytes + size);
-                        self.soonest.push(ExpiringObject {
-                            at: time(expiration.at_ms),
-                            key: listed.key.to_owned(),
-                            size,
-                            rule: expiration.rule.to_owned(),
-                        });
-                        if self.soonest.len() > SOONEST_MAX {
-                            self.soonest.pop();
+                let query = VersionQuery {
+                    prefix,
+                    delimiter: "",
+                    after,
+                    count_max: PAGE_ENTRIES_MAX,
+                };
+                let page = page_of_versions(&backend.client, bucket, query).await?;
+                for listed in page.versions().collect::<Vec<_>>() {
+                    if listed.key != key {
+                        // An answer ends only between keys, because a version is judged by the newer ones.
+                        if !key.is_empty() && begun.elapsed() >= ANSWER_AFTER {
+                            return Ok(Some(key));
                         }
+                        (key, successor) = (listed.key.to_owned(), None);
+                        self.examined += 1;
                     }
-                    if begun.elapsed() >= ANSWER_AFTER {
-                        return Ok(Some(listed.key.to_owned()));
+                    if !listed.is_marker {
+                        self.add_version(backend, bucket, rules, (&listed, successor)).await?;
                     }
+                    successor = Some(Successor::new(listed.rank, listed.modified_ms, successor));
                 }
                 next = page.next;
             }
         }
         Ok(None)
     }
+
+    async fn add_version(
+        &mut self,
+        backend: &Backend,
+        bucket: &Bucket,
+        rules: &LifecycleRules,
+        (listed, successor): (&ListedVersion<'_>, Option<Successor>),
+    ) -> BackendResult<()> {
+        let (noncurrent, size) = (successor.map(|_| listed.version), listed.content.size);
+        let mut expiration = backend.earliest_expiration(bucket, rules, listed, successor);
+        if expiration.is_some_and(|earliest| earliest.depends_on_tags) && !Backend::lists_tags(bucket) {
+            expiration = match backend.object(bucket, listed.key).at(noncurrent).tags().await {
+                Err(
+                    OperationError::NoSuchKey(_)
+                    | OperationError::NoSuchVersion { .. }
+                    | OperationError::DeleteMarker { .. },
+                ) => None,
+                tags => rules.of_object(listed.aging(successor, Some(&tags?.1)), backend.lifecycle_day_ms),
+            };
+        }
+        let Some(expiration) = expiration else { return Ok(()) };
+        // A lock keeps an old version, but does not keep a marker from hiding the current one.
+        let header = listed.content.headers().find(|(name, _)| *name == LOCK_HEADER);
+        let lock = Lock::decode(noncurrent.and(header).map(|(_, value)| value));
+        if lock.legal_hold == Some(true) {
+            return Ok(());
+        }
+        let until_ms = lock.retention.map_or(0, |retention| retention.until_ms);
+        let at_ms = expiration
+            .at_ms
+            .max(until_ms.next_multiple_of(backend.lifecycle_day_ms));
+        let (objects, bytes) = self.days.entry(at_ms.max(self.today_ms)).or_default();
+        (*objects, *bytes) = (*objects + 1, *bytes + size);
+        self.soonest.push(ExpiringObject {
+            at: time(at_ms),
+            key: listed.key.to_owned(),
+            size,
+            rule: expiration.rule.to_owned(),
+            version_id: noncurrent.map(|version| version.to_string()),
+        });
+        if self.soonest.len() > SOONEST_MAX {
+            self.soonest.pop();
+        }
+        Ok(())
+    }
 }
 
 /// Preview what will expire
 ///
 /// Changes nothing. It looks at keys for about a second; ask again with `after`, and add the answers up.
+/// Old versions count as objects, and delete markers do not count.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/expirations", operation_id = "preview_expirations", tag = "buckets",
     params(InBucket), request_body(content = Option<ExpirationQuery>),

@@ -1,7 +1,9 @@
-//! The lifecycle rules of a bucket: when objects expire, and when open uploads are aborted.
+//! The lifecycle rules of a bucket: when objects and their old versions expire, and when open uploads are aborted.
 //!
-//! As in AWS, an age counts from the write and is rounded up to the next midnight UTC.
+//! As in AWS, an age counts from the write and is rounded up to the next midnight UTC. The age of a noncurrent
+//! version counts from the write of its successor.
 
+mod kept_versions;
 mod parse;
 
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use crate::encoding::time::http_date;
 use crate::encoding::url::encode_component;
 use crate::error::ErrorCode::NoSuchLifecycleConfiguration;
 use crate::model::tags::Tags;
+pub use kept_versions::{keep_versions, kept_versions_days};
 pub(crate) use parse::mistakes;
 
 pub const DAY_MS: u64 = 86_400_000;
@@ -67,7 +70,17 @@ struct LifecycleRule {
     is_enabled: bool,
     filter: RuleFilter,
     expires: Option<Expires>,
+    /// `ExpiredObjectDeleteMarker`.
+    removes_markers: bool,
+    noncurrent: Option<NoncurrentExpiry>,
     abort_days: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+struct NoncurrentExpiry {
+    days: u64,
+    /// This many of the newest noncurrent versions stay, whatever their age.
+    newer_kept: u64,
 }
 
 #[derive(Default)]
@@ -84,7 +97,7 @@ enum Expires {
     AtMs(u64),
 }
 
-/// An object as the rules see it.
+/// An object, or one of its versions, as the rules see it.
 #[derive(Clone, Copy)]
 pub struct AgingObject<'a> {
     pub key: &'a str,
@@ -92,6 +105,19 @@ pub struct AgingObject<'a> {
     pub modified_ms: u64,
     /// `None`: not read yet, so any rule on tags may apply.
     pub tags: Option<&'a Tags>,
+    /// A current marker expires only once it is the last version of its key. The caller must check that.
+    pub is_marker: bool,
+    /// `None`: the current version.
+    pub noncurrent: Option<Noncurrent>,
+}
+
+/// Where a version stands that a newer one has replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Noncurrent {
+    /// The date of its successor.
+    pub since_ms: u64,
+    /// How many noncurrent versions of the key are newer. Markers count, too.
+    pub newer: u64,
 }
 
 /// When an object or upload expires, and by which rule.
@@ -100,21 +126,15 @@ pub struct Expiration<'a> {
     pub at_ms: u64,
     pub depends_on_tags: bool,
     pub rule: &'a str,
+    /// The rule applies only while at least this many noncurrent versions are newer.
+    pub newer_kept: u64,
 }
 
 impl LifecycleRules {
     /// The earliest expiration. `day_ms` is [`DAY_MS`] except in tests.
     pub fn of_object(&self, object: AgingObject<'_>, day_ms: u64) -> Option<Expiration<'_>> {
-        let applies = |filter: &RuleFilter| {
-            object.key.starts_with(&filter.prefix)
-                && filter.bytes_above.is_none_or(|bound| object.size > bound)
-                && filter.bytes_below.is_none_or(|bound| object.size < bound)
-                && object.tags.is_none_or(|tags| tags.includes(&filter.tags))
-        };
-        let rules = self.0.iter().filter(|rule| applies(&rule.filter));
-        rules
-            .filter_map(|rule| Some(rule.expiration(rule.expires?, object.modified_ms, day_ms)))
-            .min()
+        let rules = self.0.iter().filter(|rule| rule.filter.selects(object));
+        rules.filter_map(|rule| rule.of_object(object, day_ms)).min()
     }
 
     pub fn of_upload(&self, key: &str, created_ms: u64, day_ms: u64) -> Option<Expiration<'_>> {
@@ -124,9 +144,12 @@ impl LifecycleRules {
             .min()
     }
 
-    /// The prefixes under which objects expire, in order. None lies within another.
-    pub fn prefixes(&self) -> Vec<&str> {
-        let expiring = self.0.iter().filter(|rule| rule.expires.is_some());
+    /// The prefixes under which something expires in a bucket with or without versions, in order. None lies
+    /// within another.
+    pub fn prefixes(&self, has_versions: bool) -> Vec<&str> {
+        let expiring = self.0.iter().filter(|rule| {
+            rule.expires.is_some() || (has_versions && (rule.removes_markers || rule.noncurrent.is_some()))
+        });
         let mut prefixes: Vec<&str> = expiring.map(|rule| rule.filter.prefix.as_str()).collect();
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(*earlier));
@@ -138,7 +161,39 @@ impl LifecycleRules {
     }
 }
 
+impl RuleFilter {
+    fn has_only_prefix(&self) -> bool {
+        self.tags.0.is_empty() && self.bytes_above.or(self.bytes_below).is_none()
+    }
+
+    /// A marker has neither tags nor a size, so a filter on those never selects one.
+    fn selects(&self, object: AgingObject<'_>) -> bool {
+        object.key.starts_with(&self.prefix)
+            && (!object.is_marker || self.has_only_prefix())
+            && self.bytes_above.is_none_or(|bound| object.size > bound)
+            && self.bytes_below.is_none_or(|bound| object.size < bound)
+            && object.tags.is_none_or(|tags| tags.includes(&self.tags))
+    }
+}
+
 impl LifecycleRule {
+    fn of_object(&self, object: AgingObject<'_>, day_ms: u64) -> Option<Expiration<'_>> {
+        if let Some(Noncurrent { since_ms, newer }) = object.noncurrent {
+            let NoncurrentExpiry { days, newer_kept } = self.noncurrent.filter(|expiry| newer >= expiry.newer_kept)?;
+            return Some(Expiration {
+                newer_kept,
+                ..self.expiration(Expires::AfterDays(days), since_ms, day_ms)
+            });
+        }
+        let expires = match self.expires {
+            _ if object.is_marker && self.removes_markers => Expires::AtMs(object.modified_ms),
+            // In AWS, `Days` also removes a last marker that has this age. Its guide says no such thing of `Date`.
+            Some(Expires::AtMs(_)) if object.is_marker => return None,
+            expires => expires?,
+        };
+        Some(self.expiration(expires, object.modified_ms, day_ms))
+    }
+
     fn expiration(&self, expires: Expires, since_ms: u64, day_ms: u64) -> Expiration<'_> {
         let at_ms = match expires {
             Expires::AfterDays(days) => (since_ms / day_ms + 1).saturating_add(days).saturating_mul(day_ms),
@@ -148,6 +203,7 @@ impl LifecycleRule {
             at_ms: at_ms.min(LAST_DAY_MS),
             depends_on_tags: !self.filter.tags.0.is_empty(),
             rule: &self.id,
+            newer_kept: 0,
         }
     }
 }
@@ -189,6 +245,8 @@ mod tests {
                         size,
                         modified_ms,
                         tags: None,
+                        is_marker: false,
+                        noncurrent: None,
                     },
                     DAY_MS,
                 )?
@@ -212,6 +270,50 @@ mod tests {
             [1, 2, 3].map(|size| expiry(&rules, size).is_some()),
             [false, true, false]
         );
+    }
+
+    /// The day on which a version of day 10 expires.
+    fn day_of(rule: &str, is_marker: bool, noncurrent: Option<(u64, u64)>) -> Option<u64> {
+        let document = LIFECYCLE.document_of(&format!(r#"[{{"Status": "Enabled", {rule}}}]"#));
+        let rules: Arc<LifecycleRules> = LIFECYCLE.parse(&document.unwrap()).unwrap().downcast().unwrap();
+        let version = AgingObject {
+            key: "k",
+            size: 0,
+            modified_ms: 10 * DAY_MS + 1,
+            tags: None,
+            is_marker,
+            noncurrent: noncurrent.map(|(day, newer)| Noncurrent {
+                since_ms: day * DAY_MS + 1,
+                newer,
+            }),
+        };
+        Some(rules.of_object(version, DAY_MS)?.at_ms / DAY_MS)
+    }
+
+    #[test]
+    fn an_old_version_ages_from_its_successor_unless_it_is_among_the_newest() {
+        let rule =
+            r#""Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 3, "NewerNoncurrentVersions": 2}"#;
+        let places = [None, Some((50, 1)), Some((50, 2))];
+        assert_eq!(places.map(|place| day_of(rule, false, place)), [None, None, Some(54)]);
+        assert_eq!(places.map(|place| day_of(rule, true, place)), [None, None, Some(54)]);
+        let of_current = r#""Filter": {}, "Expiration": {"Days": 3}"#;
+        assert_eq!(day_of(of_current, false, Some((50, 2))), None);
+    }
+
+    #[test]
+    fn a_last_marker_goes_by_its_own_action_or_by_days() {
+        for (filter, expiration, of_marker, of_object) in [
+            ("{}", r#"{"ExpiredObjectDeleteMarker": true}"#, Some(10), None),
+            ("{}", r#"{"ExpiredObjectDeleteMarker": false}"#, None, None),
+            ("{}", r#"{"Days": 3}"#, Some(14), Some(14)),
+            ("{}", r#"{"Date": "1970-01-21"}"#, None, Some(20)),
+            (r#"{"ObjectSizeLessThan": 9}"#, r#"{"Days": 3}"#, None, Some(14)),
+        ] {
+            let rule = format!(r#""Filter": {filter}, "Expiration": {expiration}"#);
+            let days = [true, false].map(|is_marker| day_of(&rule, is_marker, None));
+            assert_eq!(days, [of_marker, of_object], "{rule}");
+        }
     }
 
     #[test]

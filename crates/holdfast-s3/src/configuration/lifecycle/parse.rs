@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DAY_MS, Expires, LifecycleRule, LifecycleRules, RuleFilter};
+use super::{DAY_MS, Expires, LifecycleRule, LifecycleRules, NoncurrentExpiry, RuleFilter};
 use crate::encoding::headers::{boolean, number};
 use crate::encoding::time::parse_iso_date;
 use crate::encoding::xml::{Element, malformed};
@@ -15,6 +15,8 @@ use crate::model::tags::Tags;
 
 const ID_CHARACTERS_MAX: usize = 255;
 const TAGS_MAX: usize = 10;
+/// AWS's limit on `NewerNoncurrentVersions`.
+const NEWER_KEPT_MAX: u64 = 100;
 
 pub(super) fn rules(mut root: Element) -> S3Result<LifecycleRules> {
     let mut rules: Vec<LifecycleRule> = root.take_all("Rule").into_iter().map(rule).collect::<S3Result<_>>()?;
@@ -57,7 +59,22 @@ pub(crate) fn mistakes(root: Element) -> Vec<S3Error> {
             ))
         })
     };
-    root.children.iter().filter_map(mistake).collect()
+    let of_rule = |rule| mistake(rule).into_iter().chain(mistaken_count(rule));
+    root.children.iter().flat_map(of_rule).collect()
+}
+
+/// What AWS refuses of `NewerNoncurrentVersions`.
+fn mistaken_count(rule: &Element) -> Option<S3Error> {
+    const NAME: &str = "NewerNoncurrentVersions";
+    let id = &child(rule, "ID")?.text;
+    let count = &child(child(rule, "NoncurrentVersionExpiration")?, NAME)?.text;
+    if child(rule, "Filter").is_none() {
+        return Some(InvalidRequest.because(format!(
+            "The rule {id:.255} has {NAME}, which needs a Filter. Move its Prefix into one."
+        )));
+    }
+    let is_allowed = number(count.trim()).is_some_and(|count| (1..=NEWER_KEPT_MAX).contains(&count));
+    (!is_allowed).then(|| S3Error::invalid_argument(NAME, count, "must be an integer from 1 to 100"))
 }
 
 fn child<'a>(parent: &'a Element, name: &str) -> Option<&'a Element> {
@@ -89,16 +106,17 @@ fn rule(mut element: Element) -> S3Result<LifecycleRule> {
     if element.children.iter().any(|child| child.name.ends_with("Transition")) {
         return Err(S3Error::not_implemented("A transition to another storage class"));
     }
-    let expires = element.take_with("Expiration", expiration)?.flatten();
+    let (expires, removes_markers) = element.take_with("Expiration", expiration)?.unwrap_or_default();
     let abort_days = element.take_with("AbortIncompleteMultipartUpload", |abort| {
         days(abort, "DaysAfterInitiation")
     })?;
-    // A bucket without versioning has no noncurrent versions, in AWS as here.
-    element.take_with("NoncurrentVersionExpiration", |noncurrent| {
-        noncurrent.take_number("NewerNoncurrentVersions")?;
-        days(noncurrent, "NoncurrentDays")
+    let noncurrent = element.take_with("NoncurrentVersionExpiration", |noncurrent| {
+        Ok(NoncurrentExpiry {
+            newer_kept: noncurrent.take_number("NewerNoncurrentVersions")?.unwrap_or(0),
+            days: days(noncurrent, "NoncurrentDays")?,
+        })
     })?;
-    if abort_days.is_some() && (!filter.tags.0.is_empty() || filter.bytes_above.or(filter.bytes_below).is_some()) {
+    if abort_days.is_some() && !filter.has_only_prefix() {
         return Err(InvalidRequest.because("AbortIncompleteMultipartUpload cannot be limited by tags or by size."));
     }
     element.finish()?;
@@ -107,6 +125,8 @@ fn rule(mut element: Element) -> S3Result<LifecycleRule> {
         is_enabled,
         filter,
         expires,
+        removes_markers,
+        noncurrent,
         abort_days,
     })
 }
@@ -141,10 +161,10 @@ fn conditions(element: &mut Element) -> S3Result<RuleFilter> {
     Ok(filter)
 }
 
-/// `None`: the rule is about delete markers, which a bucket without versioning does not have.
-fn expiration(element: &mut Element) -> S3Result<Option<Expires>> {
+/// When objects expire, and whether the rule removes last markers. A rule does at most one of the two.
+fn expiration(element: &mut Element) -> S3Result<(Option<Expires>, bool)> {
     match (element.take_truth("ExpiredObjectDeleteMarker")?, element.children.len()) {
-        (Some(_), 0) => return Ok(None),
+        (Some(removes_markers), 0) => return Ok((None, removes_markers)),
         (None | Some(false), 1) => {}
         _ => {
             return Err(malformed(
@@ -153,7 +173,7 @@ fn expiration(element: &mut Element) -> S3Result<Option<Expires>> {
         }
     }
     let Some(date) = element.take_text("Date")? else {
-        return Ok(Some(Expires::AfterDays(days(element, "Days")?)));
+        return Ok((Some(Expires::AfterDays(days(element, "Days")?)), false));
     };
     let at_s = parse_iso_date(date.trim()).or_else(|| parse_iso_date(&format!("{}T00:00:00Z", date.trim())));
     let at_ms = at_s
@@ -161,7 +181,7 @@ fn expiration(element: &mut Element) -> S3Result<Option<Expires>> {
         .filter(|at_ms| at_ms.is_multiple_of(DAY_MS));
     let invalid =
         || S3Error::invalid_argument("Date", &date, "must be a midnight in UTC, such as 2030-01-31T00:00:00Z");
-    Ok(Some(Expires::AtMs(at_ms.ok_or_else(invalid)?)))
+    Ok((Some(Expires::AtMs(at_ms.ok_or_else(invalid)?)), false))
 }
 
 fn days(element: &mut Element, name: &str) -> S3Result<u64> {

@@ -102,8 +102,14 @@ impl fmt::Display for Forecast {
             days.add([format!("{at:.10}"), objects.to_string(), show_bytes(*bytes)]);
         }
         let mut soonest = table(&["first to go", "on", "rule"]);
-        for (ExpiringObject { key, at, rule, .. }, _) in &self.soonest {
-            soonest.add([key.clone(), format!("{at:.10}"), rule.clone()]);
+        for (object, _) in &self.soonest {
+            let ExpiringObject { key, at, rule, .. } = object;
+            let version = object.version_id.iter().map(|id| format!(" (old version {id})"));
+            soonest.add([
+                format!("{key}{}", String::from_iter(version)),
+                format!("{at:.10}"),
+                rule.clone(),
+            ]);
         }
         write!(f, "{days}\n\n{soonest}")
     }
