@@ -33,7 +33,7 @@ pub(super) async fn add_data_check_headers(
     }
     let may_have_chunks = found.sibling_count > 1 || matches!(found.sibling.content.body, BodyForm::Manifest { .. });
     let state = if may_have_chunks {
-        let state = Box::pin(tokio::time::timeout(CHECKED_WITHIN, data_state(object))).await;
+        let state = Box::pin(tokio::time::timeout(CHECKED_WITHIN, data_state(object, found))).await;
         state.unwrap_or("unknown")
     } else {
         "present"
@@ -41,13 +41,13 @@ pub(super) async fn add_data_check_headers(
     response.insert("x-holdfast-data", HeaderValue::from_static(state));
 }
 
-async fn data_state(object: ObjectRef<'_>) -> &'static str {
-    let (lost, name) = (&object.backend.lost, LostKey::of(object.bucket, object.key));
+async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
+    let (lost, name) = (
+        &object.backend.lost,
+        LostKey::of(object.bucket, object.key, found.version),
+    );
     let suspect = lost.suspect_span(&name).await;
-    match lost
-        .find_loss(object.bucket, object.key, suspect, CheckDepth::Index)
-        .await
-    {
+    match lost.find_loss(object.bucket, &name, suspect, CheckDepth::Index).await {
         Ok(None) => "present",
         Ok(Some(span)) => {
             lost.report(name, span);

@@ -129,6 +129,9 @@ pub struct LostKeyJson {
     pub bucket: String,
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
+    /// The version that is lost. Absent in a bucket without versions
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_id: Option<String>,
 }
 
 /// A page of lost objects
@@ -169,4 +172,8 @@ pub struct OrphanRemoved {
     pub key: String,
     /// Its keys in the other bucket, one for each concurrent version. Empty if it was discarded
     pub recovered_as: Vec<String>,
+    /// Its versions that were recovered, but also stay orphans until their locks end
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub locked: u64,
 }

@@ -1,4 +1,4 @@
-//! Checks all objects of all buckets. A scrub reads only what a disk has, and a comparison finds only
+//! Checks all versions of all objects. A scrub reads only what a disk has, and a comparison finds only
 //! what some member has, so neither notices a chunk that all members lack.
 //!
 //! **Weak**: one node lists all keys, and a restart of that node ends the audit.
@@ -10,13 +10,13 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::ids::ObjectKey;
 use holdfast_core::types::repair::NAMED_MAX;
-use holdfast_core::wire::request::{ListOutcome, PageEntry};
 use holdfast_node::clock::unix_ms;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use tracing::{info, warn};
 
 use super::{CheckDepth, LostKey, LostObjects};
 use crate::error::{BackendResult, OperationError};
-use crate::listing::page_of_keys;
+use crate::listing::{VersionPage, VersionPosition, VersionQuery, page_of_versions};
 
 const OBJECTS_AT_ONCE: usize = 8;
 
@@ -88,30 +88,27 @@ impl LostObjects {
         audit.report
     }
 
-    /// The keys of which some sibling has chunks, or a master key that was given up. Inline bodies are stored with
-    /// their records, so they cannot be lost alone.
-    async fn keys_to_check(&self, page: &ListOutcome) -> Vec<String> {
-        let mut keys = Vec::new();
-        for entry in &page.entries {
-            let PageEntry::Object { key, record } = entry else {
-                continue;
-            };
-            for sibling in record.decode().siblings() {
+    /// The versions of which some sibling has chunks, or a master key that was given up. Inline bodies are stored
+    /// with their records, so they cannot be lost alone.
+    async fn versions_to_check(&self, bucket: &Bucket, page: &VersionPage) -> Vec<LostKey> {
+        let mut versions = Vec::new();
+        for (key, record) in page.records() {
+            for sibling in record.siblings() {
                 if matches!(sibling.content.body, BodyForm::Manifest { .. })
                     || self.keyring.has_given_up(&sibling.content.headers).await == Ok(true)
                 {
-                    keys.push(key.clone());
+                    versions.push(LostKey::of(bucket, key, record.version()));
                     break;
                 }
             }
         }
-        keys
+        versions
     }
 
     /// Whether the object is lost, and whether it could be marked.
-    async fn check_and_mark(&self, bucket: &Bucket, key: &str, depth: CheckDepth) -> (bool, BackendResult<()>) {
-        match self.find_loss(bucket, key, None, depth).await {
-            Ok(Some(span)) => (true, self.mark(&LostKey::of(bucket, key), span).await),
+    async fn check_and_mark(&self, bucket: &Bucket, object: &LostKey, depth: CheckDepth) -> (bool, BackendResult<()>) {
+        match self.find_loss(bucket, object, None, depth).await {
+            Ok(Some(span)) => (true, self.mark(object, span).await),
             Ok(None) => (false, Ok(())),
             Err(fault) => (false, Err(fault.into())),
         }
@@ -131,29 +128,35 @@ impl Audit<'_> {
     }
 
     async fn check_bucket(&mut self, bucket: &Bucket, damaged: &[ObjectKey]) -> BackendResult<()> {
-        let (lost, mut next) = (self.lost, Some(String::new()));
+        let (lost, mut next) = (self.lost, Some(VersionPosition::default()));
         while let Some(after) = next {
-            let page = page_of_keys(&lost.client, bucket, "", &after).await?;
-            self.report.checked += page.entries.len() as u64;
-            for keys in lost.keys_to_check(&page).await.chunks(OBJECTS_AT_ONCE) {
+            let query = VersionQuery {
+                prefix: "",
+                delimiter: "",
+                after,
+                count_max: PAGE_ENTRIES_MAX,
+            };
+            let page = page_of_versions(&lost.client, bucket, query).await?;
+            self.report.checked += page.versions().filter(|version| !version.is_marker).count() as u64;
+            for objects in lost.versions_to_check(bucket, &page).await.chunks(OBJECTS_AT_ONCE) {
                 let mut checks = Vec::new();
-                for key in keys {
+                for object in objects {
                     let is_damaged = damaged
                         .iter()
-                        .any(|of| of.bucket == bucket.settings.id && of.key == *key);
+                        .any(|of| of.bucket == bucket.settings.id && of.key == object.key);
                     let depth = if is_damaged {
                         CheckDepth::Whole
                     } else {
                         CheckDepth::FirstByte
                     };
-                    checks.push(lost.check_and_mark(bucket, key, depth));
+                    checks.push(lost.check_and_mark(bucket, object, depth));
                 }
-                for (key, (is_lost, result)) in keys.iter().zip(join_all(checks).await) {
-                    self.report.checked -= u64::from(result.is_err() && !is_lost);
+                for (object, (is_lost, result)) in objects.iter().zip(join_all(checks).await) {
+                    self.report.checked = self.report.checked.saturating_sub((result.is_err() && !is_lost).into());
                     self.note_failure(result);
                     if is_lost {
                         self.report.lost += 1;
-                        self.name(LostKey::of(bucket, key));
+                        self.name(object.clone());
                     }
                 }
             }

@@ -1,11 +1,11 @@
-//! Checks that each chunk of each sibling of one object is on some member, and that its key exists.
+//! Checks that each chunk of each sibling of one version is on some member, and that its key exists.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::{BodyForm, ManifestPart};
-use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, RequestId};
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, RequestId, VersionId};
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, Get, GetOutcome, ReadChunk, ReadFault, Request, WantedBodies};
 
@@ -18,6 +18,25 @@ const PROBE_DEADLINE_MS: u32 = 10_000;
 const OVERLOAD_PAUSES_MS: [u64; 3] = [50, 250, 1_000];
 /// Downloads read ranges of this size, so copies that are damaged in different ranges still serve.
 const RANGE_BYTES: u32 = 1 << 20;
+
+/// An object, or one version of it, whose data are lost.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LostKey {
+    pub bucket: String,
+    pub key: String,
+    /// Null in a bucket without versions.
+    pub version: VersionId,
+}
+
+impl LostKey {
+    pub fn of(bucket: &Bucket, key: &str, version: VersionId) -> Self {
+        Self {
+            bucket: bucket.name.clone(),
+            key: key.to_owned(),
+            version,
+        }
+    }
+}
 
 /// How much of each chunk is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,11 +121,11 @@ impl LostObjects {
     pub async fn find_loss(
         &self,
         bucket: &Bucket,
-        key: &str,
+        object: &LostKey,
         suspect: Option<ChunkSpan>,
         depth: CheckDepth,
     ) -> Result<Option<ChunkSpan>, ReadFault> {
-        let got = self.read_siblings(bucket, key).await?;
+        let got = self.read_siblings(bucket, object).await?;
         for sibling in got.record.siblings() {
             match self.keyring.has_given_up(&sibling.content.headers).await {
                 Ok(true) => return Ok(Some(WITHOUT_KEY)),
@@ -124,7 +143,7 @@ impl LostObjects {
         for part in &parts {
             if let Some(span) = self.find_loss_in(bucket.settings, part, depth).await? {
                 // The sibling may have been replaced and its chunks collected during a long check.
-                let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, key).await?)?, &span);
+                let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, object).await?)?, &span);
                 return Ok(is_live.then_some(span));
             }
         }
@@ -156,15 +175,18 @@ impl LostObjects {
         Ok(None)
     }
 
-    async fn read_siblings(&self, bucket: &Bucket, key: &str) -> Result<GetOutcome, ReadFault> {
+    async fn read_siblings(&self, bucket: &Bucket, object: &LostKey) -> Result<GetOutcome, ReadFault> {
+        // Members of an older release cannot read by id, and without versions the null version is the current one.
+        let needs_id = bucket.settings.versioning.has_versions() || !object.version.is_null();
         let get = Get {
             settings: bucket.settings,
             key: ObjectKey {
                 bucket: bucket.settings.id,
-                key: key.to_owned(),
+                key: object.key.clone(),
             },
             r: None,
             bodies: WantedBodies::All,
+            version: needs_id.then_some(object.version),
         };
         self.client.get(get).await
     }

@@ -12,13 +12,13 @@ use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::StoredBody;
-use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, VersionId};
 use holdfast_core::wire::request::{Get, Put, PutValue, ReadFault, WantedBodies};
 use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::random_u128;
 use tracing::error;
 
-use super::{CheckDepth, ChunkSpan, LostObjects};
+use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
 use crate::error::BackendResult;
 use crate::hidden_buckets::SIDE_BUCKET;
 use crate::listing::{page_of_keys, visible_in};
@@ -31,13 +31,6 @@ const SORTED_BYTES_MAX: usize = 800;
 const MARKS_AT_ONCE: usize = 8;
 /// The marks are counted again after each change of the count, because other nodes may change marks meanwhile.
 const RECOUNTS_MAX: usize = 3;
-
-/// An object whose data are lost
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct LostKey {
-    pub bucket: String,
-    pub key: String,
-}
 
 pub struct LossMark {
     pub object: LostKey,
@@ -53,19 +46,21 @@ pub fn lost_count(registry: &Registry) -> u64 {
 }
 
 impl LostKey {
-    pub fn of(bucket: &Bucket, key: &str) -> Self {
-        Self {
-            bucket: bucket.name.clone(),
-            key: key.to_owned(),
-        }
-    }
-
     fn mark_key(&self, marks: &Bucket) -> ObjectKey {
-        let Self { bucket, key } = self;
+        let Self { bucket, key, version } = self;
+        // The mark of a null version keeps the key that it had before there were versions.
+        let suffix = if version.is_null() {
+            String::new()
+        } else {
+            format!(" {version}")
+        };
         let sorted = &key[..key.floor_char_boundary(SORTED_BYTES_MAX)];
         ObjectKey {
             bucket: marks.settings.id,
-            key: format!("{MARK_PREFIX}{bucket}/{sorted} {}", blake3::hash(key.as_bytes())),
+            key: format!(
+                "{MARK_PREFIX}{bucket}/{sorted} {}{suffix}",
+                blake3::hash(key.as_bytes())
+            ),
         }
     }
 }
@@ -100,7 +95,7 @@ impl LostObjects {
 
     async fn check_again(&self, object: &LostKey, span: Option<ChunkSpan>) -> Result<Option<ChunkSpan>, ReadFault> {
         match self.client.bucket(&object.bucket).await? {
-            Some(bucket) => self.find_loss(&bucket, &object.key, span, CheckDepth::Index).await,
+            Some(bucket) => self.find_loss(&bucket, object, span, CheckDepth::Index).await,
             None => Ok(None),
         }
     }
@@ -113,6 +108,7 @@ impl LostObjects {
         let get = Get {
             settings: marks.settings,
             key: object.mark_key(&marks),
+            version: None,
             r: None,
             bodies: WantedBodies::None,
         };
@@ -135,10 +131,11 @@ impl LostObjects {
         {
             return Ok(());
         }
-        let LostKey { bucket, key } = object;
+        let LostKey { bucket, key, version } = object;
         error!(
             bucket,
             key,
+            version = (!version.is_null()).then(|| version.to_string()),
             "the data of an object are lost: no node has an intact copy. Write it again from a backup, or delete it"
         );
         let marks = if let Some(marks) = self.client.bucket(SIDE_BUCKET).await? {
@@ -154,6 +151,7 @@ impl LostObjects {
             ("bucket", bucket.clone()),
             ("key", key.clone()),
             ("span", span_text(span)),
+            ("version", version.to_string()),
         ];
         let value = PutValue::Object {
             etag: format!("{:032x}", random_u128()),
@@ -198,6 +196,7 @@ impl LostObjects {
                 object: LostKey {
                     bucket: header("bucket")?,
                     key: header("key")?,
+                    version: header("version").map_or(Some(VersionId::NULL), |id| VersionId::parse(&id))?,
                 },
                 span: parse_span(&header("span")?),
                 etag: mark.content.etag.to_owned(),

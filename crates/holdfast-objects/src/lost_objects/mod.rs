@@ -4,6 +4,9 @@
 //! `check.rs` examines one object, `audit.rs` all of them, and `marks.rs` stores the findings in the
 //! cluster. `jobs/lost_objects.rs` drops the marks of objects that were restored or deleted.
 //!
+//! Each version of a key is checked and marked on its own. Nothing here writes to the object, so a lost version
+//! stays listed, and stays marked while a lock forbids its removal.
+//!
 //! **Invariant**: an object counts as lost only if every member has answered for the chunk.
 //!
 //! **Weak**: a loss is unknown until a read, a sync, a repair or the audit after a removal meets it.
@@ -15,6 +18,7 @@ mod marks;
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::ReadChunk;
 use holdfast_node::cluster::ClusterClient;
 use parking_lot::Mutex;
@@ -24,8 +28,8 @@ use tracing::warn;
 use crate::encryption::keyring::EncryptionKeys;
 
 pub use audit::AuditReport;
-pub use check::{CheckDepth, ChunkSpan};
-pub use marks::{LostKey, MARK_PREFIX, lost_count};
+pub use check::{CheckDepth, ChunkSpan, LostKey};
+pub use marks::{MARK_PREFIX, lost_count};
 
 /// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
 const REPORTS_MAX: usize = 64;
@@ -51,8 +55,13 @@ impl LostObjects {
     }
 
     /// What a reader of this object calls when it meets a lost range.
-    pub(crate) fn reporter(&self, bucket: &Bucket, key: &str) -> impl FnOnce(ReadChunk) + Send + Sync + use<> {
-        let (lost, object) = (self.clone(), LostKey::of(bucket, key));
+    pub(crate) fn reporter(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        version: VersionId,
+    ) -> impl FnOnce(ReadChunk) + Send + Sync + use<> {
+        let (lost, object) = (self.clone(), LostKey::of(bucket, key, version));
         move |ReadChunk { id, from, length, .. }| lost.report(object, ChunkSpan { id, from, length })
     }
 
@@ -63,7 +72,7 @@ impl LostObjects {
         };
         tokio::spawn(async move {
             if let Err(error) = lost.confirm_and_mark(&object, span).await {
-                let LostKey { bucket, key } = object;
+                let LostKey { bucket, key, .. } = object;
                 warn!(
                     bucket,
                     key, "an object that a read found lost could not be marked: {error}"

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use holdfast_client::types::repair::{LostKeyJson, LostPage};
 use holdfast_client::types::status::Success;
+use holdfast_objects::backend::Backend;
 use holdfast_objects::lost_objects::{self, MARK_PREFIX};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -26,7 +27,7 @@ pub(crate) struct LostQuery {
 ///
 /// Their records exist, but no node has an intact copy of some chunk, or their master key was given up. The
 /// list has what reads and repairs have found, in pages of 1,000, without what was written again or
-/// deleted since. Needs the admin token or the root key.
+/// deleted since. In a bucket with versions, each lost version is listed until it is removed by its id. Needs the admin token or the root key.
 #[utoipa::path(
     get, path = "/v1/lost-objects", operation_id = "list_lost_objects", tag = "cluster", params(LostQuery),
     responses((status = 200, description = "A page", body = LostPage), BadRequest, ReadFaults)
@@ -45,13 +46,22 @@ pub(crate) async fn list(State(app): App, by: By, Query(query): Query<LostQuery>
     let (marks, next) = lost.marks_after(&query.after).await?;
     Ok(SortedJson(LostPage {
         status: Success::Success,
-        objects: marks.into_iter().map(|mark| lost_key_json(mark.object)).collect(),
+        objects: marks
+            .into_iter()
+            .map(|mark| lost_key_json(&app.backend, mark.object))
+            .collect(),
         next,
     }))
 }
 
-pub(super) fn lost_key_json(from: lost_objects::LostKey) -> LostKeyJson {
+pub(super) fn lost_key_json(backend: &Backend, from: lost_objects::LostKey) -> LostKeyJson {
+    // A null version needs its id, too, if the bucket has versions: deleting just the key would hide the current one.
+    let registry = backend.client.registry();
+    let is_plain = registry
+        .bucket(&from.bucket)
+        .is_none_or(|bucket| !bucket.settings.versioning.has_versions());
     LostKeyJson {
+        version_id: (!is_plain || !from.version.is_null()).then(|| from.version.to_string()),
         bucket: from.bucket,
         key: from.key,
     }

@@ -157,16 +157,17 @@ fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
             count: report.unhealed,
             keys: report.unhealed_keys.iter().map(unhealed).collect(),
         },
-        objects: audit.map(checked_objects),
+        objects: audit.map(|audit| checked_objects(app, audit)),
     }
 }
 
-fn checked_objects(audit: AuditReport) -> CheckedObjects {
+fn checked_objects(app: &RestState, audit: AuditReport) -> CheckedObjects {
+    let lost_keys = audit.lost_keys.into_iter();
     CheckedObjects {
         checked: audit.checked,
         unchecked: audit.unchecked,
         lost: audit.lost,
-        lost_keys: audit.lost_keys.into_iter().map(lost_key_json).collect(),
+        lost_keys: lost_keys.map(|lost| lost_key_json(&app.backend, lost)).collect(),
     }
 }
 

@@ -21,6 +21,7 @@ use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
 
 use super::put::Target;
+use super::version_query::VersionQuery;
 use crate::json::{NodeNames, SortedJson, dot_text};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{BadRequest, NoSuchObject, ReadFaults};
@@ -109,11 +110,11 @@ fn forms() -> Object {
 
 /// List the chunks of an object
 ///
-/// Lists the chunks of the newest version, in pages. Small bodies have no chunks: they are stored
+/// Lists the chunks of a version, in pages. Small bodies have no chunks: they are stored
 /// inline with the record.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/chunks/{*key}", operation_id = "chunks", tag = "cluster",
-    params(Target, ChunkQuery),
+    params(Target, ChunkQuery, VersionQuery),
     responses((status = 200, description = "A page of chunks", body = Chunks), BadRequest, NoSuchObject, ReadFaults)
 )]
 pub(crate) async fn read(
@@ -121,10 +122,11 @@ pub(crate) async fn read(
     caller: By,
     Target { bucket, key }: Target,
     Query(query): Query<ChunkQuery>,
+    Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
         .await?;
     let found = opened.object().get(WantedBodies::Newest).await?;
     let bucket = opened.bucket;
@@ -154,7 +156,8 @@ pub(crate) async fn read(
         }
         number += count;
     }
-    let _ = tokio::time::timeout(PROBED_WITHIN, probe(&app.backend.lost, &bucket, &key, &mut chunks)).await;
+    let object = LostKey::of(&bucket, &key, found.version);
+    let _ = tokio::time::timeout(PROBED_WITHIN, probe(&app.backend.lost, &bucket, object, &mut chunks)).await;
     let end = query.from + chunks.len() as u64;
     Ok(SortedJson(Chunks {
         status: Success::Success,
@@ -175,8 +178,7 @@ pub(crate) async fn read(
 }
 
 /// Sets the state of each chunk by reading its first byte, or the range that a read has found lost.
-async fn probe(lost: &LostObjects, bucket: &Bucket, key: &str, chunks: &mut [Chunk]) {
-    let object = LostKey::of(bucket, key);
+async fn probe(lost: &LostObjects, bucket: &Bucket, object: LostKey, chunks: &mut [Chunk]) {
     let (suspect, mut is_reported) = (lost.suspect_span(&object).await, false);
     let span_of = |id| {
         let first_byte = ChunkSpan { id, from: 0, length: 1 };

@@ -15,9 +15,11 @@ pub fn object_check(members: &[RepairingNode]) -> Option<&CheckedObjects> {
     checks.max_by_key(|check| check.lost)
 }
 
-/// `BUCKET/KEY`.
+/// `BUCKET/KEY`, with the version if the bucket has versions. The key alone would name the current version, which
+/// may be intact.
 pub fn path_of(object: &LostKeyJson) -> String {
-    format!("{}/{}", object.bucket, object.key)
+    let version = object.version_id.iter().map(|id| format!(" (version {id})"));
+    format!("{}/{}{}", object.bucket, object.key, String::from_iter(version))
 }
 
 /// Runs `repair --lost`.
