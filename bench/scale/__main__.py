@@ -15,6 +15,7 @@ from scale.garbage import garbage
 from scale.many_objects import many_objects
 from scale.servers import Options
 from scale.slow_reads import slow_reads
+from scale.versions import versions
 
 BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "slow-reads": slow_reads,
@@ -25,6 +26,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "many-buckets": registry.many_buckets,
     "bucket-changes": registry.bucket_changes,
     "garbage": garbage,
+    "versions": versions,
     "many-objects": many_objects,
 }
 # Loading its objects takes longer than all the other benchmarks.

@@ -18,6 +18,9 @@ const MEDIUM_BODIES: u64 = 8;
 pub const RACERS: u64 = 16;
 /// A prime, so that its multiples visit every loaded key once, unless their number is a multiple of it.
 const STRIDE: u64 = 2_147_483_647;
+/// The benchmark of versions compares a long history with one of this length.
+const VERSIONS_LEFT: usize = 10;
+const VERSIONING_XML: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const SAME_KEY: &str = "same";
 const IF_ABSENT: (&str, &str) = ("if-none-match", "*");
 
@@ -50,6 +53,12 @@ pub enum Work {
     PutCors,
     /// Puts a new key, overwrites it and deletes it, which leaves two bodies as garbage.
     Churn,
+    EnableVersioning,
+    ListVersions,
+    /// Like [`Self::GetSame`] without the put before it, which would add a version.
+    GetCurrent,
+    /// Removes the versions that [`Self::PutSame`] has made, newest first, until [`VERSIONS_LEFT`] are left.
+    RemoveVersions,
 }
 
 /// The objects that the step `load` stores.
@@ -79,6 +88,7 @@ pub struct TestObjects {
     medium_stored: Cell<u64>,
     parts_stored: Cell<u64>,
     same_etag: RefCell<String>,
+    versions_to_remove: RefCell<Vec<String>>,
     /// Keeps new keys apart from those of earlier runs.
     began_ms: u128,
 }
@@ -98,17 +108,27 @@ impl TestObjects {
             medium_stored: Cell::new(0),
             parts_stored: Cell::new(0),
             same_etag: RefCell::default(),
+            versions_to_remove: RefCell::default(),
             began_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis(),
         }
     }
 
-    /// Stores the one object that all clients of this work share, if there is one.
+    /// Stores the one object that all clients of this work share, or lists the versions that they remove.
     pub async fn prepare(&self, work: Work, client: &mut BenchClient) -> Result<(), RequestFailure> {
         if matches!(work, Work::PutIfMatch | Work::GetSame) {
             let etag = client.put_if(SAME_KEY, &self.small[0], None, &[200]).await?;
             self.same_etag.replace(etag.unwrap_or_default());
         }
+        if work == Work::RemoveVersions {
+            let mut ids = client.version_ids(SAME_KEY).await?;
+            ids.truncate(ids.len().saturating_sub(VERSIONS_LEFT));
+            self.versions_to_remove.replace(ids);
+        }
         Ok(())
+    }
+
+    pub fn removals(&self) -> u64 {
+        self.versions_to_remove.borrow().len() as u64
     }
 
     /// Whether there are objects that this work can read.
@@ -116,7 +136,7 @@ impl TestObjects {
         match work {
             Work::GetMedium => self.medium_stored.get() > 0,
             Work::GetParts => self.parts_stored.get() > 0,
-            Work::GetSmall | Work::GetOnce | Work::ListPage => self.loaded.count > 0,
+            Work::GetSmall | Work::GetOnce | Work::ListPage | Work::ListVersions => self.loaded.count > 0,
             _ => true,
         }
     }
@@ -249,7 +269,12 @@ async fn perform(
             .put_if(&new_key(index / RACERS), body, Some(IF_ABSENT), &[200, 412])
             .await
             .map(sent),
-        Work::GetSame => client.get(SAME_KEY, small_bytes).await,
+        Work::GetSame | Work::GetCurrent => client.get(SAME_KEY, small_bytes).await,
+        Work::EnableVersioning => client.configure_bucket("versioning", VERSIONING_XML.into()).await,
+        Work::RemoveVersions => {
+            let id = objects.versions_to_remove.borrow()[index as usize].clone();
+            client.delete(SAME_KEY, Some(&id)).await.map(|()| 0)
+        }
         Work::CreateBuckets => {
             client.bucket_number = index;
             client.create_bucket().await.map(|()| 0)
@@ -259,7 +284,7 @@ async fn perform(
         Work::Churn => {
             let key = new_key(index);
             let sent = client.put(&key, body).await? + client.put(&key, &objects.small[1]).await?;
-            client.delete(&key).await.map(|()| sent)
+            client.delete(&key, None).await.map(|()| sent)
         }
         Work::Load => {
             let key = objects.locate(client, loaded.skipped + index);
@@ -286,6 +311,10 @@ async fn perform(
         Work::ListPage => {
             let key = objects.locate(client, chooser.below(loaded.count));
             client.list(&key).await
+        }
+        Work::ListVersions => {
+            let key = objects.locate(client, chooser.below(loaded.count));
+            client.list_versions(&key).await
         }
         Work::PutMedium => {
             let sent = client

@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 
 /// Much longer than any response that counts. A lost one must not hold up the run.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+/// Several times the size of a page of 1,000 versions.
+const VERSIONS_PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A body with its hash, made once and sent many times.
 pub struct RequestBody {
@@ -100,8 +102,10 @@ impl BenchClient {
         }
     }
 
-    pub async fn delete(&mut self, key: &str) -> Result<(), RequestFailure> {
-        let response = self.request("DELETE", key, "", None, 512).await?;
+    /// Deletes an object, or removes one version of it.
+    pub async fn delete(&mut self, key: &str, version: Option<&str>) -> Result<(), RequestFailure> {
+        let query = version.map_or_else(String::new, |id| format!("versionId={}", encoded(id, false)));
+        let response = self.request("DELETE", key, &query, None, 512).await?;
         match response.status {
             204 => Ok(()),
             _ => Err(refused("DELETE", &response)),
@@ -144,9 +148,35 @@ impl BenchClient {
     /// Lists up to 1,000 keys. Returns the length of the response.
     pub async fn list(&mut self, start_after: &str) -> Result<u64, RequestFailure> {
         let query = format!("list-type=2&max-keys=1000&start-after={}", encoded(start_after, false));
-        let response = self.request("GET", "", &query, None, 0).await?;
+        Ok(self.list_by(&query, 0).await?.body_bytes)
+    }
+
+    /// Lists up to 1,000 versions. Returns the length of the response.
+    pub async fn list_versions(&mut self, key_marker: &str) -> Result<u64, RequestFailure> {
+        let query = format!("key-marker={}&max-keys=1000&versions=", encoded(key_marker, false));
+        Ok(self.list_by(&query, 0).await?.body_bytes)
+    }
+
+    /// The ids of all versions of a key, newest first. No other key may begin with this one.
+    pub async fn version_ids(&mut self, key: &str) -> Result<Vec<String>, RequestFailure> {
+        let (key, mut ids) = (encoded(key, false), Vec::new());
+        let mut query = format!("prefix={key}&versions=");
+        loop {
+            let page = self.list_by(&query, VERSIONS_PAGE_BYTES_MAX).await?;
+            let xml = String::from_utf8_lossy(&page.kept);
+            ids.extend(texts_of(&xml, "VersionId").map(str::to_owned));
+            let Some(next) = texts_of(&xml, "NextVersionIdMarker").find(|next| !next.is_empty()) else {
+                return Ok(ids);
+            };
+            let next = encoded(next, false);
+            query = format!("key-marker={key}&prefix={key}&version-id-marker={next}&versions=");
+        }
+    }
+
+    async fn list_by(&mut self, query: &str, keep_bytes_max: usize) -> Result<HttpResponse, RequestFailure> {
+        let response = self.request("GET", "", query, None, keep_bytes_max).await?;
         if response.status == 200 {
-            Ok(response.body_bytes)
+            Ok(response)
         } else {
             Err(refused("LIST", &response))
         }
@@ -156,10 +186,7 @@ impl BenchClient {
     pub async fn put_in_parts(&mut self, key: &str, part: &RequestBody, parts: u32) -> Result<u64, RequestFailure> {
         let begun = self.request("POST", key, "uploads=", None, 4_096).await?;
         let text = String::from_utf8_lossy(&begun.kept).into_owned();
-        let upload = text
-            .split_once("<UploadId>")
-            .and_then(|(_, rest)| rest.split_once("</UploadId>"));
-        let Some((upload, _)) = upload else {
+        let Some(upload) = texts_of(&text, "UploadId").next() else {
             return Err(refused("create upload", &begun));
         };
         let upload = encoded(upload, false);
@@ -263,6 +290,12 @@ impl BenchClient {
         self.connection = (!response.closes).then_some(connection);
         Ok(response)
     }
+}
+
+/// The text of each element of this name that has no children.
+fn texts_of<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    xml.split('<')
+        .filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
 }
 
 fn refused(what: &str, response: &HttpResponse) -> RequestFailure {

@@ -87,6 +87,10 @@ const EXTRA_STEPS: &[Step] = &[
     extra("put-tags", Work::PutTags),
     extra("put-cors", Work::PutCors),
     extra("churn", Work::Churn),
+    extra("enable-versioning", Work::EnableVersioning),
+    extra("list-versions", Work::ListVersions),
+    extra("get-current", Work::GetCurrent),
+    extra("remove-versions", Work::RemoveVersions),
 ];
 
 const fn extra(name: &'static str, work: Work) -> Step {
@@ -208,7 +212,7 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
     for client in &mut clients {
         client.connect().await.map_err(RunFailure::Setup)?;
     }
-    let limit = limit_of(options, step);
+    let limit = limit_of(options, step, objects);
     procfs::reset_peaks(&options.pids);
     let (before, own_before) = (procfs::usage(&options.pids), procfs::own_cpu_s());
     let measured = load::drive(&mut clients, step.work, limit, objects).await;
@@ -221,13 +225,15 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
     Ok(StepReport::new(step.name, count, &measured, spent, generator_cpu_s))
 }
 
-fn limit_of(options: &BenchOptions, step: &Step) -> StepLimit {
+fn limit_of(options: &BenchOptions, step: &Step, objects: &TestObjects) -> StepLimit {
     let time = Duration::from_secs(options.seconds);
     let keys = options.keys.saturating_sub(options.skip_keys);
     let (time, operations_max) = match (step.work, step.counted_bytes) {
         // Later steps rely on all keys and buckets.
         (Work::Load, _) => (Duration::MAX, keys),
         (Work::CreateBuckets, _) => (Duration::MAX, options.buckets),
+        (Work::EnableVersioning, _) => (Duration::MAX, 1),
+        (Work::RemoveVersions, _) => (Duration::MAX, objects.removals()),
         (Work::GetOnce, _) => (time, keys),
         (_, 0) => (time, u64::MAX),
         (_, bytes) => (time, ((options.large_mib_max << 20) / bytes).max(1)),
