@@ -1,14 +1,18 @@
-//! Walks the keys and the open uploads of a bucket for the cluster's own work, without judging any client.
+//! Walks the keys, the versions and the open uploads of a bucket, without judging any client.
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::content::SiblingKind;
+use holdfast_core::types::ids::{ActorId, Dot, Tick, UploadId, VersionId};
+use holdfast_core::types::record::Record;
+use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::content::ContentView;
-use holdfast_core::wire::request::{List, ListOutcome, PageEntry, ReadFault, UploadInfo};
+use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
+use crate::dots::{dot_text, parse_dot};
 use crate::error::BackendResult;
 
 /// The newest sibling of a listed key.
@@ -26,7 +30,7 @@ pub fn visible_in(page: &ListOutcome) -> impl Iterator<Item = ListedObject<'_>> 
         let sibling = record.visible()?;
         Some(ListedObject {
             key,
-            modified_ms: sibling.dot.tick.millis(),
+            modified_ms: sibling.modified_ms(),
             content: sibling.content,
         })
     })
@@ -45,8 +49,152 @@ pub async fn page_of_keys(
         delimiter: String::new(),
         after: after.to_owned(),
         count_max: PAGE_ENTRIES_MAX,
+        what: Listed::Objects,
     };
     client.list(list).await
+}
+
+/// A rank above those of all versions.
+pub(crate) const TOP_RANK: VersionRank = VersionRank {
+    dot: Dot {
+        actor: ActorId(u64::MAX),
+        life: Tick(u64::MAX),
+        tick: Tick(u64::MAX),
+    },
+    version: VersionId(u128::MAX),
+};
+
+/// Where a listing of versions continues. The default is the beginning.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct VersionPosition {
+    pub key: String,
+    /// `None`: behind all versions of the key.
+    pub below: Option<VersionRank>,
+}
+
+impl VersionPosition {
+    /// The last id with its dot behind it. So a listing continues in the right place even if its client has removed
+    /// that version.
+    pub fn version_marker(&self) -> Option<String> {
+        let VersionRank { dot, version } = self.below?;
+        Some(format!("{version}.{}", dot_text(dot)))
+    }
+}
+
+/// Reads what [`VersionPosition::version_marker`] wrote.
+pub(crate) fn parse_rank(marker: &str) -> Option<VersionRank> {
+    let (version, dot) = marker.split_once('.')?;
+    Some(VersionRank {
+        dot: parse_dot(dot)?,
+        version: VersionId::parse(version)?,
+    })
+}
+
+#[derive(Clone, Debug)]
+pub struct VersionQuery<'a> {
+    pub prefix: &'a str,
+    pub delimiter: &'a str,
+    pub after: VersionPosition,
+    /// Versions, markers and common prefixes together. A page has at most 1,000.
+    pub count_max: u32,
+}
+
+/// Versions and markers by key, the newest of a key first.
+#[derive(Default, Debug)]
+pub struct VersionPage {
+    pub next: Option<VersionPosition>,
+    /// Stand-ins answered for a shard. What only its homes know may be missing (rule Q4).
+    pub by_stand_ins: bool,
+    entries: Vec<PageEntry>,
+    /// The key whose latest version was on an earlier page.
+    continued_key: Option<String>,
+}
+
+pub struct ListedVersion<'a> {
+    pub key: &'a str,
+    pub version: VersionId,
+    pub rank: VersionRank,
+    pub is_latest: bool,
+    pub is_marker: bool,
+    pub modified_ms: u64,
+    pub content: ContentView<'a>,
+}
+
+impl VersionPage {
+    pub fn versions(&self) -> impl Iterator<Item = ListedVersion<'_>> {
+        let mut last_key = self.continued_key.as_deref();
+        self.entries.iter().filter_map(move |entry| {
+            let PageEntry::Object { key, record } = entry else {
+                return None;
+            };
+            let (sibling, version) = (record.shown()?, record.version());
+            Some(ListedVersion {
+                key,
+                version,
+                rank: record.rank()?,
+                is_latest: last_key.replace(key) != Some(key),
+                is_marker: sibling.content.kind == SiblingKind::Marker,
+                modified_ms: sibling.modified_ms(),
+                content: sibling.content,
+            })
+        })
+    }
+
+    /// The key and the whole record of each version, with the siblings that it does not show.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, Record)> {
+        self.entries.iter().filter_map(|entry| match entry {
+            PageEntry::Object { key, record } => Some((key.as_str(), record.decode())),
+            PageEntry::CommonPrefix(_) => None,
+        })
+    }
+
+    pub fn prefixes(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().filter_map(|entry| match entry {
+            PageEntry::CommonPrefix(prefix) => Some(prefix.as_str()),
+            PageEntry::Object { .. } => None,
+        })
+    }
+}
+
+/// One page of versions. In a bucket without versioning each object is a null version, and the request is one that
+/// older nodes understand.
+pub async fn page_of_versions(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+) -> Result<VersionPage, ReadFault> {
+    if query.count_max == 0 {
+        return Ok(VersionPage::default());
+    }
+    let (after, has_versions) = (query.after, bucket.settings.versioning.has_versions());
+    let below = after.below.filter(|_| has_versions);
+    let list = List {
+        settings: bucket.settings,
+        prefix: query.prefix.to_owned(),
+        delimiter: query.delimiter.to_owned(),
+        after: after.key.clone(),
+        count_max: query.count_max.min(PAGE_ENTRIES_MAX),
+        what: if has_versions {
+            Listed::Versions { below }
+        } else {
+            Listed::Objects
+        },
+    };
+    let page = client.list(list).await?;
+    let next = page.next.map(|next| VersionPosition {
+        below: match page.entries.last() {
+            Some(PageEntry::Object { key, record }) if *key == next => record.rank(),
+            None if after.key == next => below,
+            _ => None,
+        },
+        key: next,
+    });
+    Ok(VersionPage {
+        next,
+        by_stand_ins: page.by_stand_ins,
+        entries: page.entries,
+        continued_key: below.filter(|rank| *rank != TOP_RANK).map(|_| after.key),
+    })
 }
 
 /// The key and the id of an upload, after which a listing continues. The default is the beginning.

@@ -9,7 +9,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdfast_core::types::ids::{BucketId, RequestId};
+use holdfast_core::types::ids::{BucketId, RequestId, VersionId};
 use holdfast_node::random::{random_u128, unique_id};
 
 /// The id of a write whose client sent none.
@@ -34,6 +34,17 @@ pub(crate) fn from_invocation(
         hasher.update(field);
     }
     hasher.update(&bucket.0.to_le_bytes());
+    of_hash(&hasher)
+}
+
+/// The id of the removal of one version. One call may remove several versions of a key, and each is a write of its own.
+pub(crate) fn for_removal(request: RequestId, version: VersionId) -> RequestId {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&request.0.to_le_bytes()).update(&version.0.to_le_bytes());
+    of_hash(&hasher)
+}
+
+fn of_hash(hasher: &blake3::Hasher) -> RequestId {
     let mut id = [0_u8; 16];
     id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
     RequestId(u128::from_le_bytes(id))

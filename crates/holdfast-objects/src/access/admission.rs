@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::VersionId;
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
@@ -38,7 +39,11 @@ impl Backend {
         match self.open_object(caller, name, wanted).await.map(drop) {
             Err(denied @ OperationError::Denied(_)) if depends_on == RightsDependOn::Body => {
                 let bucket = self.unjudged_bucket(caller, name).await?;
-                let is_possible = self.could_allow(caller, name, bucket.as_deref(), wanted);
+                let bucket = bucket.as_deref();
+                let could_allow =
+                    |wanted: WantedAction<'_>| self.could_allow(caller, name, bucket, wanted.in_bucket(bucket));
+                // The body of a batch may name versions, which need another action.
+                let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(VersionId::NULL)));
                 if is_possible { Ok(()) } else { Err(denied) }
             }
             judged => judged,

@@ -3,14 +3,16 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::bucket::{AccessKey, Bucket};
+use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_core::types::lock::Lock;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
 use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
-use holdfast_s3::policy::{ObjectTags, PolicyRequest, RequestSteps};
+use holdfast_s3::policy::{ObjectTags, PolicyRequest, RequestSteps, judged_action};
 use holdfast_s3::request::ListingScope;
 use holdfast_s3::signature::SignatureFacts;
 use http::header::{REFERER, USER_AGENT};
@@ -18,6 +20,7 @@ use http::{HeaderMap, HeaderValue};
 
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
+use crate::attributes::{Attributes, s3_lock};
 use crate::error::OperationError;
 
 /// The client of a request.
@@ -104,8 +107,12 @@ impl RequestSource {
 /// What a client wants to do in a bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct WantedAction<'a> {
-    /// As policies name it, without `s3:`.
+    /// As policies name it, without `s3:`. For a version it is still the plain action, such as `GetObject`.
     pub action: &'static str,
+    /// The version that the request names.
+    pub version: Option<VersionId>,
+    /// The lock that it sets, unless that is in `headers`.
+    pub lock: Option<&'a Lock>,
     /// Empty for an action on the bucket itself.
     pub key: &'a str,
     pub listing: Option<ListingScope<'a>>,
@@ -135,6 +142,8 @@ impl<'a> WantedAction<'a> {
     pub const fn on_object(action: &'static str, key: &'a str) -> Self {
         Self {
             action,
+            version: None,
+            lock: None,
             key,
             listing: None,
             headers: None,
@@ -199,6 +208,23 @@ impl<'a> WantedAction<'a> {
         }
     }
 
+    pub const fn at(self, version: Option<VersionId>) -> Self {
+        Self { version, ..self }
+    }
+
+    /// A bucket that never had versioning judges by the plain actions alone.
+    pub(crate) fn in_bucket(self, bucket: Option<&Bucket>) -> Self {
+        if bucket.is_some_and(|bucket| bucket.settings.versioning.has_versions()) {
+            return self;
+        }
+        self.also(judged_action(self.action, false, false)).at(None)
+    }
+
+    /// The action that a policy must allow, after [`Self::in_bucket`].
+    pub(crate) fn judged_action(&self) -> &'static str {
+        judged_action(self.action, self.version.is_some(), true)
+    }
+
     /// Another action that the same request needs.
     pub(crate) const fn also(self, action: &'static str) -> Self {
         Self { action, ..self }
@@ -217,6 +243,10 @@ impl<'a> WantedAction<'a> {
             }),
             ..Self::on_bucket("ListBucket")
         }
+    }
+
+    pub const fn list_versions(prefix: &'a str, delimiter: &'a str, keys_max: u64) -> Self {
+        Self::list(prefix, delimiter, keys_max).also("ListBucketVersions")
     }
 
     pub(crate) fn resource(&self, bucket: &str) -> String {
@@ -243,6 +273,8 @@ impl Caller {
 
     pub fn request<'a>(&'a self, wanted: WantedAction<'a>, resource: &'a str) -> PolicyRequest<'a> {
         let text = |value: &'a Option<HeaderValue>| str::from_utf8(value.as_ref()?.as_bytes()).ok();
+        let upload = wanted.write_facts.and_then(WriteFacts::upload);
+        let lock = (wanted.lock.copied()).or_else(|| Some(Attributes::new(upload?).get()));
         PolicyRequest {
             principal: (!self.principal.is_empty()).then_some(&self.principal),
             user: self.user.as_deref(),
@@ -253,14 +285,16 @@ impl Caller {
             claims: &self.claims,
             headers: wanted.headers,
             continues_upload: wanted.continues_upload,
-            upload: wanted.write_facts.and_then(WriteFacts::upload),
+            upload,
             creates_object: wanted.creates_object,
             default_encryption: wanted.write_facts.and_then(WriteFacts::default_encryption),
             write_conditions: wanted.write_conditions,
             acl: wanted.acl,
             request_tags: wanted.request_tags,
             object_tags: wanted.object_tags,
-            action: wanted.action,
+            action: wanted.judged_action(),
+            version: wanted.version.map(|version| VersionName(version.0)),
+            lock: lock.map(s3_lock),
             resource,
             listing: wanted.listing,
             source: self.source.address,
@@ -290,7 +324,7 @@ impl Caller {
         };
         OperationError::Denied(format!(
             "{who} may not s3:{} on arn:aws:s3:::{}{cause}",
-            wanted.action,
+            wanted.judged_action(),
             wanted.resource(bucket)
         ))
     }

@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::Dot;
+use holdfast_core::types::ids::{Dot, VersionId};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
-use holdfast_s3::model::acl::{Acl, AclPermission};
+use holdfast_s3::error::ErrorCode::InvalidArgument;
+use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::policy::ObjectTags;
 
 use super::rights::{Ruling, ownership_of};
 use super::{Caller, WantedAction};
-use crate::attributes::MutableAttribute;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::records::RecordRef;
+use crate::records::{RecordRef, named_version};
 
 /// The actions that read their object before they do anything. As in AWS, the object's existing tags do not count
 /// for a put or a deletion.
@@ -36,6 +36,7 @@ pub struct OpenObject<'a> {
     pub bucket: Arc<Bucket>,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
+    pub(crate) version: Option<VersionId>,
     pub(crate) pending: Option<Box<PendingRuling<'a>>>,
 }
 
@@ -60,7 +61,7 @@ impl OpenObject<'_> {
     pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<Arc<Bucket>> {
         if let Some(pending) = &self.pending {
             let shown = sibling.map_or(ShownSiblings::Newest, ShownSiblings::One);
-            let record = RecordRef::new(self.backend, &self.bucket, self.key);
+            let record = RecordRef::new(self.backend, &self.bucket, self.key).at(self.version);
             pending.read(record, None, WantedBodies::None, shown).await?;
         }
         Ok(self.bucket)
@@ -76,6 +77,7 @@ impl Backend {
         wanted: WantedAction<'a>,
     ) -> BackendResult<OpenObject<'a>> {
         let bucket = self.unjudged_bucket(caller, name).await?;
+        let (version, wanted) = (wanted.version, wanted.in_bucket(bucket.as_deref()));
         let has_acls = bucket
             .as_ref()
             .is_some_and(|bucket| ownership_of(&bucket.access).has_acls());
@@ -112,11 +114,26 @@ impl Backend {
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
         self.confine(ruling, caller, &bucket, wanted).await?;
         Ok(OpenObject {
+            version: checked_version(&bucket, version)?,
             bucket,
             backend: self,
             key: wanted.key,
             pending,
         })
+    }
+}
+
+/// Refuses an id in a bucket that never had versioning, as AWS does.
+pub(crate) fn checked_version(bucket: &Bucket, version: Option<VersionId>) -> BackendResult<Option<VersionId>> {
+    match named_version(bucket, version) {
+        Some(version) if !bucket.settings.versioning.has_versions() => {
+            let error = InvalidArgument.because("Invalid version id specified: the bucket has never had versioning.");
+            Err(error
+                .with("ArgumentName", "versionId")
+                .with("ArgumentValue", version)
+                .into())
+        }
+        version => Ok(version),
     }
 }
 
@@ -131,7 +148,7 @@ impl PendingRuling<'_> {
     ) -> BackendResult<GetOutcome> {
         let (&Self { caller, wanted, .. }, RecordRef { backend, bucket, .. }) = (self, object);
         let acls = match self.permission {
-            Some(permission) => Some((permission, object.side_record(Acl::FIELD).await?)),
+            Some(permission) => Some((permission, object.changed_acls().await?)),
             None => None,
         };
         let changed = if self.needs_tags {
@@ -155,10 +172,9 @@ impl PendingRuling<'_> {
             backend.rule(caller, &bucket.name, Some(bucket), wanted)
         };
         for sibling in &siblings {
-            let is_granted = acls.as_ref().is_some_and(|(permission, side)| {
-                side.value_of::<Acl>(sibling)
-                    .allows(caller.as_grantee(bucket), *permission)
-            });
+            let is_granted = acls
+                .as_ref()
+                .is_some_and(|(permission, acls)| acls.of(sibling).allows(caller.as_grantee(bucket), *permission));
             match rule(
                 wanted,
                 changed.as_ref().map(|changed| changed.of(sibling)).unwrap_or_default(),
@@ -176,8 +192,12 @@ impl PendingRuling<'_> {
             return Ok(got);
         }
         // Otherwise only a client that could list this key may learn that it is missing.
-        Err(match rule(WantedAction::list(object.key, "", 1), Tags::default())? {
-            Ruling::Allowed => object.missing(),
+        let listing = match object.version {
+            Some(_) => WantedAction::list_versions(object.key, "", 1),
+            None => WantedAction::list(object.key, "", 1),
+        };
+        Err(match rule(listing, Tags::default())? {
+            Ruling::Allowed => object.absence(&got.record),
             _ => caller.denied(&bucket.name, wanted),
         })
     }

@@ -2,7 +2,8 @@
 //!
 //! A `Deny` in any policy refuses. Otherwise a key without a user needs an `Allow` of its own or of
 //! the bucket, and the key of a user needs both. A key without a policy allows itself everything, and
-//! a bucket allows its user everything.
+//! a bucket allows its user everything. A request that names a version needs the action for versions, such as
+//! `GetObjectVersion`, and no ACL allows the removal of one.
 //!
 //! **Invariant**: a front end gets a bucket only by saying who wants to do what with it. A refusal is
 //! the same whether or not an object exists, unless the client may write it.
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
+use holdfast_core::types::ids::VersionId;
 use holdfast_s3::error::ErrorCode;
 use holdfast_s3::model::acl::{Acl, AclClient, AclPermission, ObjectOwnership};
 use holdfast_s3::model::names::ACCOUNT;
@@ -68,7 +70,7 @@ fn rule_by_acl(caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> Ru
     let is_granted = |permission: &AclPermission| acl_of(&bucket.access).allows(caller.as_grantee(bucket), *permission);
     let stored = bucket.access.ownership.acl.as_deref();
     let may_replace_all = || !caller.principal.is_empty() && stored.is_some_and(Acl::lets_writers_replace_all);
-    match AclPermission::on_bucket(wanted.action).filter(is_granted) {
+    match AclPermission::on_bucket(wanted.judged_action()).filter(is_granted) {
         None => Ruling::LeftToAcl,
         Some(AclPermission::Write) if !may_replace_all() => Ruling::OwnObjectsOnly,
         Some(_) => Ruling::Allowed,
@@ -167,12 +169,12 @@ impl Backend {
         caller: &Caller,
         name: &str,
         wanted: WantedAction<'_>,
-        keys: &[(&str, &WriteConditions)],
+        keys: &[(&str, Option<VersionId>, &WriteConditions)],
     ) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
         let bucket = self.unjudged_bucket(caller, name).await?;
         let (mut judged, mut resumed) = (Vec::with_capacity(keys.len()), Instant::now());
-        for &(key, conditions) in keys {
-            let wanted = WantedAction { key, ..wanted }.with_conditions(conditions);
+        for &(key, version, conditions) in keys {
+            let wanted = WantedAction { key, ..wanted }.at(version).with_conditions(conditions);
             let ruling = self.authorize(caller, name, bucket.as_deref(), wanted);
             if ruling.is_err() {
                 // Refusals cost about as much as deletions, because the answer explains each.
@@ -185,12 +187,13 @@ impl Backend {
             }
         }
         if !judged.iter().any(Result::is_ok) {
-            let first = WantedAction::delete(keys.first().map_or("", |(key, _)| key));
+            let (key, version) = keys.first().map_or(("", None), |&(key, version, _)| (key, version));
+            let first = WantedAction::delete(key).at(version);
             return Err(caller.refusal(name, bucket.as_deref(), first));
         }
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
         let mut confined = Vec::with_capacity(keys.len());
-        for (ruling, (key, _)) in judged.into_iter().zip(keys) {
+        for (ruling, (key, ..)) in judged.into_iter().zip(keys) {
             let bucket = &bucket;
             confined.push(async move {
                 self.confine(ruling?, caller, bucket, WantedAction { key, ..wanted })
@@ -227,6 +230,7 @@ impl Backend {
         bucket: Option<&Bucket>,
         wanted: WantedAction<'_>,
     ) -> BackendResult<Ruling> {
+        let wanted = wanted.in_bucket(bucket);
         let is_unexpected = |(id, bucket): (&str, &Bucket)| !self.is_owner(id, caller, bucket);
         if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected)
             || (caller.principal.is_empty() && !is_for_strangers(bucket, wanted))

@@ -1,7 +1,7 @@
 //! Limits what a request without a signature may do, whatever policies and ACLs allow.
 //!
 //! **Invariant**: a stranger changes nothing until an operator has turned on unsigned writes for the
-//! bucket, and never changes the bucket itself. So neither an upgrade nor a team opens the cluster's
+//! bucket, and never changes the bucket itself or removes a version. So neither an upgrade nor a team opens the cluster's
 //! disks to everybody.
 
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
@@ -13,7 +13,7 @@ use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 
-const READING_ACTIONS: [&str; 3] = ["GetObject", "ListBucket", "GetBucketLocation"];
+const READING_ACTIONS: [&str; 4] = ["GetObject", "ListBucket", "ListBucketVersions", "GetBucketLocation"];
 /// Tools such as `mc` list uploads and parts in order to resume them.
 const WRITING_ACTIONS: [&str; 8] = [
     "PutObject",
@@ -67,12 +67,18 @@ pub(crate) fn is_for_strangers(bucket: Option<&Bucket>, wanted: WantedAction<'_>
     READING_ACTIONS.contains(&wanted.action)
         || (WRITING_ACTIONS.contains(&wanted.action)
             && bucket.is_some_and(|bucket| takes_unsigned_writes(&bucket.access))
-            && !is_copy(wanted))
+            && !is_copy(wanted)
+            && !is_removal(wanted))
+}
+
+fn is_removal(wanted: WantedAction<'_>) -> bool {
+    wanted.action == "DeleteObject" && wanted.version.is_some()
 }
 
 impl Caller {
     /// The error for a request that is not allowed. As in AWS, a stranger is told that a bucket is missing.
     pub fn refusal(&self, name: &str, bucket: Option<&Bucket>, wanted: WantedAction<'_>) -> OperationError {
+        let wanted = wanted.in_bucket(bucket);
         let denied = self.denied(name, wanted);
         if !self.principal.is_empty() || name.is_empty() || wanted.action == "CreateBucket" {
             return denied;
@@ -80,6 +86,7 @@ impl Caller {
         match bucket {
             None => OperationError::NoSuchBucket(name.to_owned()),
             Some(_) if is_copy(wanted) => OperationError::Denied(format!("{denied}: a copy must be signed")),
+            Some(_) if is_removal(wanted) => OperationError::Denied(format!("{denied}: a removal must be signed")),
             Some(bucket) if WRITING_ACTIONS.contains(&wanted.action) && !takes_unsigned_writes(&bucket.access) => {
                 OperationError::Denied(format!(
                     "{denied}: unsigned writes are off, whatever the bucket's policy or ACL allows. Sign the request, or \

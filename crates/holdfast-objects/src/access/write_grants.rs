@@ -4,6 +4,8 @@
 //! **Weak**: the owner is read when the request begins. An object that another client writes while
 //! the body of a put still arrives is replaced.
 
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::model::names::ANONYMOUS_ID;
@@ -37,8 +39,13 @@ impl RecordRef<'_> {
             let owner = Attributes::of(sibling).owner();
             sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
         };
-        let got = self.read(None, WantedBodies::None).await?;
-        if got.record.siblings().iter().all(is_replaceable) {
+        let mut records = vec![self.read(None, WantedBodies::None).await?.record];
+        if self.bucket.settings.versioning == Versioning::Suspended {
+            // The write replaces the null version, which need not be the current one.
+            let null = self.at(Some(VersionId::NULL));
+            records.push(null.read(None, WantedBodies::None).await?.record);
+        }
+        if records.iter().flat_map(|record| record.siblings()).all(is_replaceable) {
             return Ok(());
         }
         Err(OperationError::Denied(format!(

@@ -64,6 +64,19 @@ impl<'a> Attributes<'a> {
         self.text(KMS_KEY_HEADER).map_or(KeySource::Cluster, KeySource::Named)
     }
 
+    /// What a request must ask for to be encrypted in the same way. `None`: not at all, or by a customer's key.
+    pub(crate) fn encryption(&self) -> Option<Encryption> {
+        let sealed = self.text(SEALED_HEADER)?;
+        match self.key_source() {
+            KeySource::Cluster => Some(Encryption::ClusterKey),
+            KeySource::Named(id) => Some(Encryption::NamedKey {
+                id: id.to_owned(),
+                context: sealed.split(' ').nth(3).unwrap_or_default().to_owned(),
+            }),
+            KeySource::Customer => None,
+        }
+    }
+
     /// `None`: the body is not encrypted.
     pub(crate) fn seal(&self) -> Result<Option<Seal<'a>>, ReadFault> {
         let decode = |sealed: &'a str| {

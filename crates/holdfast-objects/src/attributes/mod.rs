@@ -1,14 +1,16 @@
-//! What Holdfast stores with an object besides the client's own headers: tags, ACL and encryption, and the entries
-//! of the event queue. They are typed values everywhere else, and strings only here and in `encryption.rs`,
-//! `queue.rs` and `side_lines.rs`.
+//! What Holdfast stores with an object besides the client's own headers: tags, ACL, lock and encryption, and the
+//! entries of the event queue. They are typed values everywhere else, and strings only here and in `encryption.rs`,
+//! `lock.rs`, `queue.rs` and `side_lines.rs`.
 //!
-//! An attribute is encoded as one `holdfast-*` pair among the stored headers. A sibling never changes, so
-//! a later value of a [`MutableAttribute`] is a line in a side record. docs/internals/format.md has the bytes.
+//! An attribute is encoded as one `holdfast-*` pair among the stored headers. A later value of a [`MutableAttribute`]
+//! is an amendment of that pair (rule V6), or a line in a side record while the bucket still has those.
+//! docs/internals/format.md has the bytes.
 //!
 //! **Invariant**: [`Attributes`] decodes only what it is asked for, so a request pays for no feature that
 //! it does not use.
 
 mod encryption;
+mod lock;
 mod queue;
 mod side_lines;
 #[cfg(test)]
@@ -16,10 +18,12 @@ mod tests;
 
 pub use encryption::shown_encryption;
 pub(crate) use encryption::{KeyRecipe, KeySource, Seal, is_of_encryption};
+pub use lock::{lock_of, retention_of, s3_lock};
 pub(crate) use queue::EventMessage;
 pub use queue::{BucketBacklog, WebhookBacklog};
 pub(crate) use side_lines::SideLines;
 
+use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_s3::error::S3Result;
@@ -48,6 +52,7 @@ pub trait Attribute {
 pub trait MutableAttribute: Attribute {
     /// The last segment of the key of the attribute's side record.
     const FIELD: &'static str;
+    const AMENDED: AmendedHeader;
 }
 
 impl Attribute for Tags {
@@ -64,6 +69,7 @@ impl Attribute for Tags {
 
 impl MutableAttribute for Tags {
     const FIELD: &'static str = "tags";
+    const AMENDED: AmendedHeader = AmendedHeader::Tags;
 }
 
 impl Attribute for Acl {
@@ -80,9 +86,10 @@ impl Attribute for Acl {
 
 impl MutableAttribute for Acl {
     const FIELD: &'static str = "acl";
+    const AMENDED: AmendedHeader = AmendedHeader::Acl;
 }
 
-/// The attributes that a sibling or an upload was written with.
+/// The attributes among the headers of a sibling or an upload.
 #[derive(Clone)]
 pub struct Attributes<'a>(Pairs<'a>);
 

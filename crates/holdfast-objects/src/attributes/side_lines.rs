@@ -32,15 +32,18 @@ impl SideLines {
         self.0.into()
     }
 
-    /// The sibling's changed value, or else the one that it was written with.
+    /// The sibling's changed value, or else the one among its headers. An amendment is later than every line.
     pub(crate) fn value_of<A: MutableAttribute>(&self, sibling: &Sibling) -> A {
-        match self.text_of(sibling) {
+        match self
+            .text_of(sibling)
+            .filter(|_| !sibling.content.is_amended(A::AMENDED))
+        {
             Some(text) => A::decode(Some(text)),
             None => Attributes::of(sibling).get(),
         }
     }
 
-    fn text_of(&self, sibling: &Sibling) -> Option<&str> {
+    pub(crate) fn text_of(&self, sibling: &Sibling) -> Option<&str> {
         if self.0.is_empty() {
             return None;
         }

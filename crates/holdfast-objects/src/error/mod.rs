@@ -7,6 +7,7 @@ mod s3;
 pub use request::{RequestError, RequestResult};
 pub use s3::CONTENDED_MESSAGE;
 
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_s3::error::S3Error;
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_BYTES_MIN};
@@ -31,11 +32,24 @@ pub enum OperationError {
     NoHiddenBucket(&'static str),
     #[error("the bucket {0} exists and is not strict, and its mode cannot change")]
     BucketNotStrict(String),
+    /// The text names the members that run an older release, or may.
+    #[error("versioning needs the new release on every node, but {0}")]
+    OlderMembers(String),
     /// The name is that of a bucket of another owner.
     #[error("the name {0} is taken, and all users share the names of buckets")]
     BucketTaken(String),
     #[error("the object {0} does not exist")]
     NoSuchKey(String),
+    #[error("the object {key} has no version {version}")]
+    NoSuchVersion { key: String, version: VersionId },
+    /// The request has met a delete marker: as the current version, or by its id if `is_named`.
+    #[error("version {version} of the object {key} is a delete marker")]
+    DeleteMarker {
+        key: String,
+        version: VersionId,
+        modified_ms: u64,
+        is_named: bool,
+    },
     #[error("the upload does not exist, or was completed or aborted")]
     NoSuchUpload,
     /// A rule of `holdfast-s3` that all front ends share, such as the comparison of digests.

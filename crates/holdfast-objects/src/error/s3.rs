@@ -31,7 +31,18 @@ impl From<OperationError> for S3Error {
                     .with("BucketName", name);
             }
             E::NoSuchKey(key) => return NoSuchKey.because("The specified key does not exist.").with("Key", key),
+            E::NoSuchVersion { key, version } => return Self::no_such_version(&key, version),
+            E::DeleteMarker {
+                version,
+                modified_ms,
+                is_named: true,
+                ..
+            } => return Self::is_marker(version, modified_ms),
+            E::DeleteMarker { key, version, .. } => return Self::hidden_by_marker(&key, version),
             E::NoHiddenBucket(_) => return InternalError.because(format!("The request failed: {error}.")),
+            E::OlderMembers(_) => {
+                return ServiceUnavailable.because(format!("Nothing was changed: {error}. Upgrade all nodes first."));
+            }
             E::NoSuchUpload => return Self::no_such_upload(),
             E::WrongLength => return Self::incomplete_body(),
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
@@ -81,6 +92,11 @@ fn write_failed(error: &WriteError) -> S3Error {
         WriteFault::NoSuchUpload => return S3Error::no_such_upload(),
         WriteFault::Unmet(Unmet::OtherObject) => return S3Error::precondition_failed(),
         WriteFault::Unmet(Unmet::NoObject) => return NoSuchKey.because("The specified key does not exist."),
+        WriteFault::Unmet(Unmet::Locked) => return S3Error::locked(),
+        WriteFault::SettingsChanged => (
+            ServiceUnavailable,
+            "The bucket's versioning or object lock has just changed. Please try again",
+        ),
         WriteFault::Contended if error.state == StateChange::Unchanged => {
             (ConditionalRequestConflict, CONTENDED_MESSAGE)
         }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::StoredBody;
-use holdfast_core::types::ids::Tick;
+use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{PutValue, ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
@@ -25,6 +25,7 @@ use holdfast_s3::configuration::notification::{
     EventName, NotificationRule, NotificationRules, ObjectEvent, bucket_of_message,
 };
 use holdfast_s3::error::ErrorCode::SlowDown;
+use holdfast_s3::model::versions::VersionName;
 
 use crate::access::Caller;
 use crate::attributes::{self, Attribute, Attributes, EventMessage};
@@ -33,7 +34,7 @@ use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::QUEUE_BUCKET;
 use crate::listing::{page_of_keys, visible_in};
-use crate::records::{RecordRef, WriteOptions};
+use crate::records::{RecordRef, WriteOptions, shown_version};
 use rules::sends_minio_form;
 
 pub struct QueuedEvent {
@@ -145,17 +146,24 @@ impl ObjectEvents<'_> {
         .await
     }
 
-    pub(crate) async fn announce_sibling(self, name: EventName, sibling: &Sibling) -> BackendResult<()> {
-        self.announce(
-            name,
-            sibling.dot.tick,
-            Some((sibling.content.size, &sibling.content.etag)),
-        )
-        .await
+    pub(crate) async fn announce_sibling(
+        self,
+        name: EventName,
+        version: VersionId,
+        sibling: &Sibling,
+    ) -> BackendResult<()> {
+        let content = Some((sibling.content.size, sibling.content.etag.as_str()));
+        self.announce(name, sibling.dot.tick, version, content).await
     }
 
     /// Queues an event for each webhook that wants it. `content` is size and ETag.
-    pub(crate) async fn announce(self, name: EventName, tick: Tick, content: Option<(u64, &str)>) -> BackendResult<()> {
+    pub(crate) async fn announce(
+        self,
+        name: EventName,
+        tick: Tick,
+        version: VersionId,
+        content: Option<(u64, &str)>,
+    ) -> BackendResult<()> {
         if !BucketFeature::Events.is_in(self.bucket) {
             return Ok(());
         }
@@ -165,7 +173,7 @@ impl ObjectEvents<'_> {
             };
             let mut queued = Vec::new();
             for rule in rules.matching(name, self.key) {
-                queued.push(self.queue(rule, name, tick, content));
+                queued.push(self.queue(rule, name, tick, version, content));
             }
             try_join_all(queued).await.map(drop)
         });
@@ -185,6 +193,7 @@ impl ObjectEvents<'_> {
         rule: &NotificationRule,
         name: EventName,
         tick: Tick,
+        version: VersionId,
         content: Option<(u64, &str)>,
     ) -> BackendResult<()> {
         let Self {
@@ -216,6 +225,7 @@ impl ObjectEvents<'_> {
             owner: backend.owner_id(&bucket.access.ownership),
             key,
             content,
+            version: shown_version(bucket, version).map(|version| VersionName(version.0)),
             sequence: tick.0,
         });
         let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -18,6 +19,7 @@ use holdfast_s3::error::{ErrorCode, S3Error};
 use holdfast_s3::limits::BODY_BYTES_MAX;
 use holdfast_s3::model::checksum::{Checksum, ChecksumType};
 use holdfast_s3::model::digests::DeclaredDigests;
+use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::multipart::UploadName;
 use holdfast_s3::model::preconditions::PreconditionResult;
 use holdfast_s3::model::tags::Tags;
@@ -26,11 +28,11 @@ use http_body_util::BodyDataStream;
 
 use super::{CommittedObject, FoundObject, ObjectRef};
 use crate::access::{Caller, WantedAction};
-use crate::attributes;
+use crate::attributes::{self, StoredHeaders};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::IncomingBody;
-use crate::records::WriteOptions;
+use crate::records::{WriteOptions, shown_version};
 
 impl ObjectRef<'_> {
     /// Creates or replaces this object with a copy.
@@ -47,18 +49,27 @@ impl ObjectRef<'_> {
         }
         let (source, tags) = SourceObject::find(self.backend, caller, from, !copy.replaces_tags).await?;
         if let Some(tags) = tags {
-            // The request was authorized with the tags in its header. The source's tags replace those, so it is
-            // checked again.
-            let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
-            let wanted = WantedAction {
-                request_tags: Some(&tags),
-                ..wanted.knowing(facts.as_deref())
-            };
-            self.require(caller, wanted)?;
-            attributes::remove::<Tags>(&mut copy.headers);
-            self.add_tags(caller, wanted, &tags, &mut copy.headers).await?;
+            self.inherit_tags(caller, wanted, &tags, &mut copy.headers).await?;
         }
         self.copy_sibling(&source, copy, options).await
+    }
+
+    /// The request was authorized with the tags in its header. The source's tags replace those, so it is checked again.
+    pub(super) async fn inherit_tags(
+        self,
+        caller: &Caller,
+        wanted: WantedAction<'_>,
+        tags: &Tags,
+        stored: &mut StoredHeaders,
+    ) -> BackendResult<()> {
+        let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+        let wanted = WantedAction {
+            request_tags: Some(tags),
+            ..wanted.knowing(facts.as_deref())
+        };
+        self.require(caller, wanted)?;
+        attributes::remove::<Tags>(stored);
+        self.add_tags(caller, wanted, tags, stored).await
     }
 
     pub(crate) async fn copy_sibling(
@@ -87,18 +98,18 @@ impl ObjectRef<'_> {
         };
         let body = source.body(0..content.size, declared).await?;
         let received = self.receive(body).await.map_err(blame_source)?;
-        self.commit(
-            received,
-            headers,
-            WriteOptions {
-                event: EventName::COPY,
-                ..options
-            },
-        )
-        .await
+        let options = WriteOptions {
+            event: EventName::COPY,
+            ..options
+        };
+        Ok(CommittedObject {
+            source_version: source.version(),
+            ..self.commit(received, headers, options).await?
+        })
     }
 
-    /// Adds `range` of an object, or all of it, as a part to an upload of this object.
+    /// Adds `range` of an object, or all of it, as a part to an upload of this object. Also returns the version that it
+    /// has read.
     pub async fn copy_part(
         self,
         upload: UploadName,
@@ -106,11 +117,12 @@ impl ObjectRef<'_> {
         caller: &Caller,
         from: &CopyFrom,
         range: Option<Range<u64>>,
-    ) -> BackendResult<UploadPart> {
+    ) -> BackendResult<(UploadPart, Option<VersionId>)> {
         let (source, _) = SourceObject::find(self.backend, caller, from, false).await?;
         let range = range.unwrap_or(0..source.found.sibling.content.size);
         let body = source.body(range, DeclaredDigests::default()).await?;
-        self.put_part(upload, number, body).await.map_err(blame_source)
+        let part = self.put_part(upload, number, body).await.map_err(blame_source)?;
+        Ok((part, source.version()))
     }
 }
 
@@ -134,10 +146,28 @@ impl<'a> SourceObject<'a> {
     ) -> BackendResult<(Self, Option<Tags>)> {
         let wanted = WantedAction {
             expected_owner: from.expected_owner.as_deref(),
-            ..WantedAction::get(&from.key)
+            ..WantedAction::get(&from.key).at(from.version.map(|name| VersionId(name.0)))
         };
-        let source = backend.open_object(caller, &from.bucket, wanted).await?;
-        let object = source.object().by(caller).with_encryption(from.encryption.as_ref());
+        let encryption = from.encryption.as_ref();
+        let (source, tags) = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await?;
+        let found = &source.found;
+        match (from.preconditions).evaluate(&found.sibling.content.etag, found.modified_ms()) {
+            PreconditionResult::Proceed => Ok((source, tags)),
+            PreconditionResult::Failed | PreconditionResult::NotModified => Err(OperationError::PreconditionFailed),
+        }
+    }
+
+    /// Judges the client as a reader of the source, and of its tags if those are copied.
+    pub(super) async fn open(
+        backend: &'a Backend,
+        caller: &Caller,
+        name: &str,
+        wanted: WantedAction<'a>,
+        encryption: Option<&Encryption>,
+        with_tags: bool,
+    ) -> BackendResult<(Self, Option<Tags>)> {
+        let opened = backend.open_object(caller, name, wanted).await?;
+        let object = opened.object().by(caller).with_encryption(encryption);
         let changed = if with_tags {
             Some(object.changed_tags().await?)
         } else {
@@ -148,25 +178,20 @@ impl<'a> SourceObject<'a> {
         if let Some(tags) = tags.as_ref().filter(|tags| !tags.0.is_empty()) {
             object.require_reading(caller, tags)?;
         }
-        let (bucket, key) = (source.bucket, &from.key);
-        match from
-            .preconditions
-            .evaluate(&found.sibling.content.etag, found.modified_ms())
-        {
-            PreconditionResult::Proceed => Ok((
-                Self {
-                    backend,
-                    bucket,
-                    key,
-                    found,
-                },
-                tags,
-            )),
-            PreconditionResult::Failed | PreconditionResult::NotModified => Err(OperationError::PreconditionFailed),
-        }
+        let source = Self {
+            backend,
+            bucket: opened.bucket,
+            key: wanted.key,
+            found,
+        };
+        Ok((source, tags))
     }
 
-    async fn body(&self, range: Range<u64>, declared: DeclaredDigests) -> BackendResult<SourceBody> {
+    fn version(&self) -> Option<VersionId> {
+        shown_version(&self.bucket, self.found.version)
+    }
+
+    pub(super) async fn body(&self, range: Range<u64>, declared: DeclaredDigests) -> BackendResult<SourceBody> {
         let size = self.found.sibling.content.size;
         let length = range.end.checked_sub(range.start).filter(|_| range.end <= size);
         if length.ok_or(OperationError::SourceRange { size })? > BODY_BYTES_MAX {
@@ -184,7 +209,7 @@ impl<'a> SourceObject<'a> {
 }
 
 /// The bytes of a copy come from the cluster, so a fault in them is not the client's.
-fn blame_source(error: OperationError) -> OperationError {
+pub(super) fn blame_source(error: OperationError) -> OperationError {
     match error {
         OperationError::WrongLength
         | OperationError::Invalid(S3Error {

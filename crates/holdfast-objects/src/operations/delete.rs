@@ -1,33 +1,75 @@
-//! Deletes objects. A deletion writes a tombstone (rule D4), also if there is no object. It
-//! then has an event, too, as with AWS.
+//! Deletes objects. A deletion writes a tombstone (rule D4), or a marker in a bucket with versions, also if there is no
+//! object. It then has an event, too, as with AWS. A deletion that names a version removes it for good (rule V2).
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::request::{PutOutcome, PutValue};
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::wire::request::{PutOutcome, PutValue, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 
 use super::ObjectRef;
 use crate::access::Caller;
+use crate::access::open_object::checked_version;
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
 use crate::records::WriteOptions;
+use crate::request_id;
 
 /// Concurrent deletions of one request: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 64;
 /// The lower limit while another tenant is active, whose requests would queue behind each burst.
 const CONCURRENT_SHARED_MAX: usize = 4;
 
+/// The result of a deletion.
+#[derive(Clone, Debug)]
+pub struct DeletedObject {
+    pub outcome: PutOutcome,
+    /// The new marker, or the version that was removed. `None` in a bucket that never had versioning.
+    pub version: Option<VersionId>,
+    pub is_marker: bool,
+}
+
 impl ObjectRef<'_> {
-    pub async fn delete(self, options: WriteOptions) -> BackendResult<PutOutcome> {
-        self.events().require_room(EventName::DELETE).await?;
-        let outcome = self.unjudged().write(PutValue::Deletion, options).await?;
+    pub async fn delete(self, options: WriteOptions) -> BackendResult<DeletedObject> {
+        if let Some(version) = checked_version(self.bucket, self.version)? {
+            return Box::pin(self.remove(version, options)).await;
+        }
+        let event = |is_marker| if is_marker { EventName::MARK } else { EventName::DELETE };
+        let has_versions = self.bucket.settings.versioning.has_versions();
+        self.events().require_room(event(has_versions)).await?;
+        let outcome = self.write(PutValue::Deletion, options).await?;
+        let version = self.shown_version(outcome.version);
         self.log_deletion();
         self.events()
-            .announce(EventName::DELETE, outcome.dot.tick, None)
+            .announce(event(version.is_some()), outcome.dot.tick, outcome.version, None)
             .await?;
         self.unjudged().tidy_side_records().await;
-        Ok(outcome)
+        Ok(DeletedObject {
+            outcome,
+            version,
+            is_marker: version.is_some(),
+        })
+    }
+
+    async fn remove(self, version: VersionId, mut options: WriteOptions) -> BackendResult<DeletedObject> {
+        self.events().require_room(EventName::DELETE).await?;
+        let record = self.unjudged().read(None, WantedBodies::None).await?.record;
+        options.request = request_id::for_removal(options.request, version);
+        let removal = PutValue::Removal {
+            version,
+            bypasses_governance: options.asks_bypass && self.may_bypass_governance(None),
+        };
+        let outcome = self.write(removal, options).await?;
+        self.log_deletion();
+        self.events()
+            .announce(EventName::DELETE, outcome.dot.tick, version, None)
+            .await?;
+        Ok(DeletedObject {
+            outcome,
+            version: Some(version),
+            is_marker: record.shown().is_some_and(|sibling| sibling.content.is_marker()),
+        })
     }
 
     /// The access log has one line for a request, which does not name the keys of a batch. An expiry has
@@ -42,6 +84,7 @@ impl ObjectRef<'_> {
             target: "deleted",
             bucket = self.bucket.name.as_str(),
             object = self.key,
+            version = self.version.map(tracing::field::display),
             by,
             request_id = self.caller.and_then(|caller| caller.source.request_id()),
         );
@@ -49,18 +92,18 @@ impl ObjectRef<'_> {
 }
 
 impl Backend {
-    /// Deletes each key, and returns the results in the same order.
+    /// Deletes each key or removes its version, and returns the results in the same order.
     pub async fn delete_many(
         &self,
         caller: &Caller,
         bucket: &Bucket,
-        keys: Vec<(String, WriteOptions)>,
-    ) -> Vec<BackendResult<()>> {
+        keys: Vec<(String, Option<VersionId>, WriteOptions)>,
+    ) -> Vec<BackendResult<DeletedObject>> {
         // An event adds two writes: it is queued, and deleted after its delivery.
         let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
-        let delete = |(key, options): (String, _)| async move {
+        let delete = |(key, version, options): (String, _, _)| async move {
             self.fairness.costly.charge_writes(caller.tenant(), writes);
-            self.object(bucket, &key).by(caller).delete(options).await.map(drop)
+            self.object(bucket, &key).at(version).by(caller).delete(options).await
         };
         let is_shared = self.fairness.costly.has_neighbour(caller.tenant());
         let concurrent_max = if is_shared {

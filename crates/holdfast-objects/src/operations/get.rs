@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
-use holdfast_core::types::ids::Dot;
+use holdfast_core::types::ids::{Dot, VersionId};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::format::rows::decode_manifest;
@@ -24,6 +24,7 @@ use crate::error::BackendResult;
 #[derive(Clone, Debug)]
 pub struct FoundObject {
     pub sibling: Sibling,
+    pub version: VersionId,
     /// How many siblings the key has, this one included (rule Q3).
     pub sibling_count: usize,
     /// A small body, or the manifest of a large one. Empty if the read wanted no bodies.
@@ -34,6 +35,10 @@ pub struct FoundObject {
 
 /// What a client that knows of siblings gets.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost nearly every read an allocation"
+)]
 pub enum ChosenSibling {
     Found(FoundObject),
     /// The bucket keeps siblings and the key has several, so the client must name one.
@@ -63,7 +68,7 @@ impl ObjectRef<'_> {
     pub async fn get(self, bodies: WantedBodies) -> BackendResult<FoundObject> {
         let got = self.judged_record(None, bodies, ShownSiblings::Newest).await?;
         let found = got.record.visible().map(|sibling| FoundObject::new(&got, sibling));
-        found.ok_or_else(|| self.unjudged().missing())
+        found.ok_or_else(|| self.absence(&got.record))
     }
 
     /// Reads the record, and chooses the sibling with this dot, or else the newest.
@@ -104,7 +109,7 @@ impl ObjectRef<'_> {
         };
         let mut reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, range);
         if matches!(form, BodyForm::Manifest { .. }) {
-            reader.on_loss(self.backend.lost.reporter(self.bucket, self.key));
+            reader.on_loss(self.backend.lost.reporter(self.bucket, self.key, found.version));
         }
         Ok(ResponseBody::begin(reader.charged_to(self.tenant()), opener, length).await?)
     }
@@ -113,7 +118,8 @@ impl ObjectRef<'_> {
     pub async fn read_part(self, part: ManifestPart, range: Range<u64>) -> BackendResult<ResponseBody> {
         let length = range.end - range.start;
         let mut reader = BodyReader::part(&self.backend.client, self.bucket.settings, part, range);
-        reader.on_loss(self.backend.lost.reporter(self.bucket, self.key));
+        let version = self.version.unwrap_or_default();
+        reader.on_loss(self.backend.lost.reporter(self.bucket, self.key, version));
         Ok(ResponseBody::begin(reader.charged_to(self.tenant()), None, length).await?)
     }
 }
@@ -123,6 +129,7 @@ impl FoundObject {
         let row = got.bodies.iter().find(|(dot, _)| *dot == sibling.dot);
         Self {
             sibling: sibling.clone(),
+            version: got.record.version(),
             key: None,
             sibling_count: got.record.sibling_count(),
             row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
@@ -132,7 +139,7 @@ impl FoundObject {
     /// When the sibling was written, in Unix milliseconds.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
-        self.sibling.dot.tick.millis()
+        self.sibling.modified_ms()
     }
 
     /// Where the chunks of the body are. `None` for a body without chunks.

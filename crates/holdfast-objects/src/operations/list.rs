@@ -1,13 +1,16 @@
-//! Lists the objects or the open uploads of a bucket, a page at a time.
+//! Lists the objects or the open uploads of a bucket, a page at a time, and finds where a listing of versions continues.
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::{KEY_BYTES_MAX, UploadId};
-use holdfast_core::wire::request::{List, ListOutcome, UploadInfo};
+use holdfast_core::types::ids::{KEY_BYTES_MAX, UploadId, VersionId};
+use holdfast_core::wire::request::{List, ListOutcome, UploadInfo, WantedBodies};
+use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::listing::{TOP_RANK, VersionPosition, parse_rank};
+use crate::records::RecordRef;
 
 /// Open uploads in order of key and id.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +29,37 @@ impl Backend {
         }
         list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
         Ok(self.client.list(list).await?)
+    }
+
+    /// The position that a client's markers name. A plain id is looked up. If that version is gone, the listing repeats
+    /// its key, which is better than to leave out versions.
+    pub async fn version_position(
+        &self,
+        bucket: &Bucket,
+        key_marker: &str,
+        version_marker: Option<&str>,
+    ) -> BackendResult<VersionPosition> {
+        let key = key_marker.to_owned();
+        let Some(marker) = version_marker else {
+            return Ok(VersionPosition { key, below: None });
+        };
+        let invalid = |why| {
+            let error = InvalidArgument.because(why).with("ArgumentName", "version-id-marker");
+            Err(error.with("ArgumentValue", marker).into())
+        };
+        let below = match (parse_rank(marker), VersionId::parse(marker)) {
+            _ if marker.is_empty() => return invalid("A version-id marker cannot be empty."),
+            _ if key.is_empty() => return invalid("A version-id marker cannot be specified without a key marker."),
+            (None, None) => return invalid("Invalid version id specified"),
+            _ if !bucket.settings.versioning.has_versions() || key.len() > KEY_BYTES_MAX => None,
+            (Some(rank), _) => Some(rank),
+            (None, version) => {
+                let record = RecordRef::new(self, bucket, &key).at(version);
+                let got = record.read(None, WantedBodies::None).await?;
+                Some(got.record.rank().unwrap_or(TOP_RANK))
+            }
+        };
+        Ok(VersionPosition { key, below })
     }
 
     /// One page of at most 1,000 uploads and common prefixes. The core knows no delimiter for

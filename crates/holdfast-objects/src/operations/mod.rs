@@ -15,12 +15,17 @@ mod encryption;
 mod expiry;
 mod get;
 mod list;
+mod locks;
 mod multipart;
 mod object_acls;
 mod put;
 mod response_body;
+mod restore;
 mod tags;
+mod write;
 
+pub use delete::DeletedObject;
+pub use expiry::Successor;
 pub use get::{ChosenSibling, FoundObject};
 pub use list::UploadPage;
 pub use multipart::{CompletedObject, PartPage};
@@ -29,16 +34,24 @@ pub use response_body::{BodyInterrupted, ResponseBody};
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::record::Record;
 use holdfast_node::cluster::{OpenedContext, Tenant, confirmed_part};
 use holdfast_s3::model::encryption::Encryption;
+use holdfast_s3::model::versions::VersionName;
 
 use crate::access::open_object::PendingRuling;
 use crate::access::{Caller, OpenObject};
 use crate::backend::Backend;
-use crate::error::BackendResult;
+use crate::error::{BackendResult, OperationError};
 use crate::events::ObjectEvents;
 use crate::quotas::WriteQuotas;
-use crate::records::RecordRef;
+use crate::records::{RecordRef, named_version, shown_version};
+
+/// Reads a version id that a client has sent.
+pub fn parse_version(text: &str) -> BackendResult<VersionId> {
+    Ok(VersionId(VersionName::parse(text)?.0))
+}
 
 impl Backend {
     /// The object with this key, which the caller has validated. It need not exist.
@@ -48,6 +61,7 @@ impl Backend {
             backend: self,
             bucket,
             key,
+            version: None,
             pending: None,
             caller: None,
             encryption: None,
@@ -58,6 +72,7 @@ impl Backend {
 impl OpenObject<'_> {
     pub fn object(&self) -> ObjectRef<'_> {
         ObjectRef {
+            version: self.version,
             pending: self.pending.as_deref(),
             ..self.backend.object(&self.bucket, self.key)
         }
@@ -70,6 +85,8 @@ pub struct ObjectRef<'a> {
     pub backend: &'a Backend,
     pub bucket: &'a Bucket,
     pub key: &'a str,
+    /// The version that is read, changed or removed. `None`: the current one.
+    pub version: Option<VersionId>,
     /// The authorization that depends on the object's ACL or tags, and must pass before a read returns anything.
     pending: Option<&'a PendingRuling<'a>>,
     /// Events name this client. `None`: a job of the cluster.
@@ -90,6 +107,23 @@ impl<'a> ObjectRef<'a> {
     #[must_use]
     pub const fn with_encryption(self, encryption: Option<&'a Encryption>) -> Self {
         Self { encryption, ..self }
+    }
+
+    /// Another version of the object. This judges no client: a front end names the version when it opens the object.
+    #[must_use]
+    pub fn at(self, version: Option<VersionId>) -> Self {
+        let version = named_version(self.bucket, version);
+        Self { version, ..self }
+    }
+
+    /// The id as clients learn it. `None` in a bucket that never had versioning.
+    pub fn shown_version(self, version: VersionId) -> Option<VersionId> {
+        shown_version(self.bucket, version)
+    }
+
+    /// The error for a record of this object that shows no value.
+    pub fn absence(self, record: &Record) -> OperationError {
+        self.unjudged().absence(record)
     }
 
     /// Encodes a causal context as a token that is valid for this object only (rule D8).
@@ -119,7 +153,10 @@ impl<'a> ObjectRef<'a> {
 
     /// Access to the record that skips the client's pending ruling, for steps that reveal nothing of the record.
     pub(crate) const fn unjudged(self) -> RecordRef<'a> {
-        RecordRef::new(self.backend, self.bucket, self.key)
+        RecordRef {
+            version: self.version,
+            ..RecordRef::new(self.backend, self.bucket, self.key)
+        }
     }
 
     const fn quotas(self) -> WriteQuotas<'a> {

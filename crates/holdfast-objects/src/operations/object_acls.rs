@@ -1,8 +1,10 @@
-//! The ACLs of objects. The first one of a sibling is among its headers, and a later one in a side
-//! record.
+//! The ACLs of objects. The first one of a sibling is among its headers, and a later one amends it
+//! (rule V6), or lies in a side record in a bucket that does not amend yet.
 
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
-use holdfast_core::wire::request::{GetOutcome, WantedBodies};
+use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, RequestedAcl};
 
@@ -10,10 +12,10 @@ use super::ObjectRef;
 use crate::access::open_object::ShownSiblings;
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::{Caller, WantedAction};
-use crate::attributes::{self, Attributes, MutableAttribute};
+use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::buckets::ownership::check_acl;
 use crate::error::{BackendResult, OperationError};
-use crate::records::side_records::{CONTENDED, SideRecord};
+use crate::records::side_records::{CONTENDED, writes_lines};
 
 impl ObjectRef<'_> {
     /// Adds the owner and the ACL that a request gives a new object to the headers that are stored.
@@ -68,48 +70,56 @@ impl ObjectRef<'_> {
         check_acl(self.backend, &self.bucket.access, acl).await
     }
 
-    /// The record, and the ACLs that were changed on its siblings.
-    async fn record_with_acls(self) -> BackendResult<(GetOutcome, SideRecord)> {
-        let side = self.unjudged().side_record(Acl::FIELD).await?;
-        Ok((
-            self.judged_record(None, WantedBodies::None, ShownSiblings::Newest)
-                .await?,
-            side,
-        ))
-    }
-
-    pub async fn acl(self) -> BackendResult<Acl> {
+    pub async fn acl(self) -> BackendResult<(VersionId, Acl)> {
         if !ownership_of(&self.bucket.access).has_acls() {
-            return self.get(WantedBodies::None).await.map(|_| Attributes::new(&[]).get());
+            let found = self.get(WantedBodies::None).await?;
+            return Ok((found.version, Attributes::new(&[]).get()));
         }
-        let (got, side) = self.record_with_acls().await?;
-        Ok(side.value_of(got.record.visible().ok_or_else(|| self.unjudged().missing())?))
+        let changed = self.unjudged().changed_acls().await?;
+        let found = self.get(WantedBodies::None).await?;
+        Ok((found.version, changed.of(&found.sibling)))
     }
 
     /// Replaces the ACL of the newest sibling.
-    pub async fn set_acl(self, caller: &Caller, requested: &RequestedAcl) -> BackendResult<()> {
+    pub async fn set_acl(self, caller: &Caller, requested: &RequestedAcl) -> BackendResult<VersionId> {
         let (backend, access) = (self.backend, &self.bucket.access);
         let bucket_owner = backend.owner_id(&access.ownership);
         if !ownership_of(access).has_acls() {
-            let acl = requested.resolve(self.acl().await?.owner, bucket_owner)?;
-            return if requested.gives_all_to(bucket_owner) {
-                Ok(())
-            } else {
-                self.check_acl(caller, &acl).await
-            };
+            let (version, old) = self.acl().await?;
+            let acl = requested.resolve(old.owner, bucket_owner)?;
+            if !requested.gives_all_to(bucket_owner) {
+                self.check_acl(caller, &acl).await?;
+            }
+            return Ok(version);
         }
         for _ in 0..CHANGE_ATTEMPTS_MAX {
-            let (got, side) = self.record_with_acls().await?;
-            let sibling = got.record.visible().ok_or_else(|| self.unjudged().missing())?;
-            let old: Acl = side.value_of(sibling);
-            let acl = requested.resolve(old.owner.clone(), bucket_owner)?;
+            let side = if writes_lines(self.bucket) {
+                Some(self.unjudged().side_record(Acl::FIELD).await?)
+            } else {
+                None
+            };
+            let got = self
+                .judged_record(None, WantedBodies::None, ShownSiblings::Newest)
+                .await?;
+            let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
+            let version = got.record.version();
+            // No change replaces the owner, so the header tells it.
+            let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
-            if acl == old {
-                return Ok(());
+            // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.
+            if side.as_ref().is_some_and(|side| side.value_of::<Acl>(sibling) == acl) {
+                return Ok(version);
             }
             self.events().require_room(EventName::PUT_ACL).await?;
-            if side.set(backend, &got.record, sibling, &acl).await? {
-                return self.events().announce_sibling(EventName::PUT_ACL, sibling).await;
+            let is_set = match side {
+                Some(side) => side.set(backend, &got.record, sibling, &acl).await?,
+                None => self.amend((version, sibling), Change::Acl(acl.encode()), false).await?,
+            };
+            if is_set {
+                self.events()
+                    .announce_sibling(EventName::PUT_ACL, version, sibling)
+                    .await?;
+                return Ok(version);
             }
         }
         Err(CONTENDED)

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use futures_core::Stream;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{PutOutcome, PutValue};
 use holdfast_node::cluster::ChunkedWriter;
 use holdfast_s3::configuration::notification::EventName;
@@ -22,6 +23,10 @@ use crate::{attributes, request_id};
 #[derive(Clone, Debug)]
 pub struct CommittedObject {
     pub outcome: PutOutcome,
+    /// `None` in a bucket that never had versioning.
+    pub version: Option<VersionId>,
+    /// The version that a copy has read.
+    pub source_version: Option<VersionId>,
     pub size: u64,
     pub checksum: Option<Checksum>,
     /// The stored headers that the answer depends on: tags and encryption.
@@ -43,6 +48,7 @@ impl ObjectRef<'_> {
             wait_all: false,
             condition: None,
             event: EventName::PUT,
+            asks_bypass: false,
         }
     }
 
@@ -62,6 +68,7 @@ impl ObjectRef<'_> {
         S: Stream<Item = Result<Bytes, E>> + Unpin,
         E: From<OperationError>,
     {
+        self.refuse_context(&options)?;
         let received = self.receive_for(body, Some(&options)).await?;
         Ok(self.commit(received, headers, options).await?)
     }
@@ -122,16 +129,15 @@ impl ObjectRef<'_> {
         }
         let (for_answer, event) = (attributes::for_answer(&headers), options.event);
         let body = writer.finish().await?;
-        let outcome = self
-            .unjudged()
-            .write(PutValue::Object { etag, headers, body }, options)
-            .await?;
+        let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
         drop(admission);
         self.events()
-            .announce(event, outcome.dot.tick, Some((size, &outcome.etag)))
+            .announce(event, outcome.dot.tick, outcome.version, Some((size, &outcome.etag)))
             .await?;
         Ok(CommittedObject {
             headers: for_answer,
+            version: self.shown_version(outcome.version),
+            source_version: None,
             outcome,
             size,
             checksum,

@@ -1,18 +1,20 @@
-//! The tags of objects. Those of a put are among the sibling's headers, and later ones in a side
-//! record (rule D6).
+//! The tags of objects. Those of a put are among the sibling's headers, and later ones amend those
+//! (rule V6), or lie in a side record in a bucket that does not amend yet.
 
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::policy::ObjectTags;
 
-use super::ObjectRef;
+use super::{FoundObject, ObjectRef};
 use crate::access::{Caller, WantedAction};
-use crate::attributes::{self, Attributes, MutableAttribute};
+use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
-use crate::records::side_records::{CONTENDED, ChangedTags, prepare_side_records};
+use crate::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -35,7 +37,7 @@ impl ObjectRef<'_> {
     pub fn require_reading(self, caller: &Caller, tags: &Tags) -> BackendResult<()> {
         let wanted = WantedAction {
             object_tags: Some(&ObjectTags::new(tags.clone())),
-            ..WantedAction::on_object("GetObjectTagging", self.key)
+            ..WantedAction::on_object("GetObjectTagging", self.key).at(self.version)
         };
         self.require(caller, wanted)
     }
@@ -51,13 +53,14 @@ impl ObjectRef<'_> {
         self.unjudged().changed_tags().await
     }
 
-    pub async fn tags(self) -> BackendResult<Tags> {
+    pub async fn tags(self) -> BackendResult<(VersionId, Tags)> {
         let changed = self.changed_tags().await?;
-        Ok(changed.of(&self.get(WantedBodies::None).await?.sibling))
+        let found = self.get(WantedBodies::None).await?;
+        Ok((found.version, changed.of(&found.sibling)))
     }
 
     /// Replaces the tags of the newest sibling, or deletes them.
-    pub async fn set_tags(self, tags: Option<Tags>) -> BackendResult<()> {
+    pub async fn set_tags(self, tags: Option<Tags>) -> BackendResult<VersionId> {
         let event = if tags.is_some() {
             EventName::PUT_TAGS
         } else {
@@ -65,12 +68,33 @@ impl ObjectRef<'_> {
         };
         self.events().require_room(event).await?;
         let tags = tags.unwrap_or_default();
+        let FoundObject { version, sibling, .. } = if writes_lines(self.bucket) {
+            self.write_tag_line(&tags).await?
+        } else {
+            self.amend_tags(&tags).await?
+        };
+        self.events().announce_sibling(event, version, &sibling).await?;
+        Ok(version)
+    }
+
+    async fn amend_tags(self, tags: &Tags) -> BackendResult<FoundObject> {
+        for _ in 0..CHANGE_ATTEMPTS_MAX {
+            let found = self.get(WantedBodies::None).await?;
+            let change = Change::Tags(tags.encode());
+            if self.amend((found.version, &found.sibling), change, false).await? {
+                return Ok(found);
+            }
+        }
+        Err(CONTENDED)
+    }
+
+    async fn write_tag_line(self, tags: &Tags) -> BackendResult<FoundObject> {
         if !BucketFeature::ChangedTags.is_in(self.bucket) {
             // Tools delete tags that were never there. That must not make every later read of tags in the bucket
             // fetch a side record.
-            let sibling = self.get(WantedBodies::None).await?.sibling;
-            if Attributes::of(&sibling).get::<Tags>() == tags {
-                return self.events().announce_sibling(event, &sibling).await;
+            let found = self.get(WantedBodies::None).await?;
+            if Attributes::of(&found.sibling).get::<Tags>() == *tags {
+                return Ok(found);
             }
             prepare_side_records(self.backend).await?;
             self.backend
@@ -80,9 +104,9 @@ impl ObjectRef<'_> {
         for _ in 0..CHANGE_ATTEMPTS_MAX {
             let side = self.unjudged().side_record(Tags::FIELD).await?;
             let got = self.record(None, WantedBodies::None).await?;
-            let sibling = got.record.visible().ok_or_else(|| self.unjudged().missing())?;
-            if side.set(self.backend, &got.record, sibling, &tags).await? {
-                return self.events().announce_sibling(event, sibling).await;
+            let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
+            if side.set(self.backend, &got.record, sibling, tags).await? {
+                return Ok(FoundObject::new(&got, sibling));
             }
         }
         Err(CONTENDED)

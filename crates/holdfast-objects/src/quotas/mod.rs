@@ -13,7 +13,7 @@ pub mod users;
 use std::sync::Arc;
 
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{RequestId, UploadId};
+use holdfast_core::types::ids::{RequestId, UploadId, VersionId};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::quota::{Quota, Usage};
@@ -237,7 +237,13 @@ impl WriteQuotas<'_> {
     }
 
     async fn replaced_by(self, demand: QuotaDemand<'_>) -> BackendResult<ReplacedData> {
-        let record = self.0.read(None, WantedBodies::None).await?.record;
+        // A new version replaces nothing. In other buckets a write replaces the null version, current or not.
+        let record = if self.0.bucket.settings.versioning.is_enabled() {
+            Record::default()
+        } else {
+            let null = self.0.at(Some(VersionId::NULL));
+            null.read(None, WantedBodies::None).await?.record
+        };
         let all_siblings = ReplacedData::by_sibling(&record, None, None);
         Ok(match demand {
             // A strict or conditional write is a Paxos round, and replaces all siblings whatever its context.

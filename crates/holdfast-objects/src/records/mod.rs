@@ -1,15 +1,17 @@
 //! Reads and writes the record of one key, and its uploads, as they are stored.
 //!
 //! Nothing here judges a client, charges a quota or queues an event. The modules that do so need records
-//! themselves, and `operations` puts the steps together. `side_records.rs` stores the tags and ACLs that change
-//! after a put.
+//! themselves, and `operations` puts the steps together. `side_records.rs` has the changed tags and ACLs of buckets
+//! that do not amend their objects yet.
 
 pub(crate) mod side_records;
 
+use holdfast_core::types::amendment::Amendment;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
+use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
+use holdfast_core::types::record::Record;
 use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::request::{
     Get, GetOutcome, Put, PutOutcome, PutValue, Upload, UploadInfo, UploadPart, UploadStep, WantedBodies, WriteError,
@@ -38,6 +40,8 @@ pub struct WriteOptions {
     pub condition: Option<Box<WriteCondition>>,
     /// The event of a new object.
     pub event: EventName,
+    /// The client wants a removal to bypass governance retention. The removal judges whether it may.
+    pub asks_bypass: bool,
 }
 
 impl Default for WriteOptions {
@@ -50,6 +54,7 @@ impl Default for WriteOptions {
             wait_all: false,
             condition: None,
             event: EventName::PUT,
+            asks_bypass: false,
         }
     }
 }
@@ -60,11 +65,34 @@ pub(crate) struct RecordRef<'a> {
     pub(crate) backend: &'a Backend,
     pub(crate) bucket: &'a Bucket,
     pub(crate) key: &'a str,
+    /// The version that reads return. `None`: the current one.
+    pub(crate) version: Option<VersionId>,
+}
+
+/// The version that a request names. Without versioning, the null version is simply the object.
+pub(crate) fn named_version(bucket: &Bucket, version: Option<VersionId>) -> Option<VersionId> {
+    shown_version(bucket, version?)
+}
+
+/// The id as clients learn it. A bucket that never had versioning names none. An id other than null shows that
+/// versioning was turned on while the request ran.
+pub(crate) fn shown_version(bucket: &Bucket, version: VersionId) -> Option<VersionId> {
+    (bucket.settings.versioning.has_versions() || !version.is_null()).then_some(version)
 }
 
 impl<'a> RecordRef<'a> {
     pub(crate) const fn new(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
-        Self { backend, bucket, key }
+        Self {
+            backend,
+            bucket,
+            key,
+            version: None,
+        }
+    }
+
+    pub(crate) fn at(self, version: Option<VersionId>) -> Self {
+        let version = named_version(self.bucket, version);
+        Self { version, ..self }
     }
 
     pub(crate) async fn read(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
@@ -78,6 +106,7 @@ impl<'a> RecordRef<'a> {
                 key,
                 r,
                 bodies,
+                version: self.version,
             })
             .await?;
         if let Some(started) = sample {
@@ -88,8 +117,8 @@ impl<'a> RecordRef<'a> {
 
     pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         let operation = match value {
-            PutValue::Deletion | PutValue::Expiry => SampledOperation::Delete,
-            PutValue::Object { .. } => SampledOperation::Put,
+            PutValue::Object { .. } | PutValue::Amendment(_) => SampledOperation::Put,
+            _ => SampledOperation::Delete,
         };
         let put = Put {
             settings: self.bucket.settings,
@@ -124,6 +153,15 @@ impl<'a> RecordRef<'a> {
         }
     }
 
+    /// Returns false if the sibling is gone.
+    pub(crate) async fn amend(self, amendment: Amendment) -> BackendResult<bool> {
+        let value = PutValue::Amendment(Box::new(amendment));
+        match self.write(value, WriteOptions::default()).await {
+            Err(OperationError::NoSuchKey(_)) => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+
     /// Converts the error of a write, and names the key if the object that its condition needs is missing.
     pub(crate) fn write_failed(self, error: WriteError) -> OperationError {
         match error.fault {
@@ -151,8 +189,19 @@ impl<'a> RecordRef<'a> {
         Upload { settings, key, step }
     }
 
-    pub(crate) fn missing(self) -> OperationError {
-        OperationError::NoSuchKey(self.key.to_owned())
+    /// The error for a record that was read here, and shows no value.
+    pub(crate) fn absence(self, record: &Record) -> OperationError {
+        let key = self.key.to_owned();
+        match (record.shown(), self.version) {
+            (Some(marker), named) if marker.content.is_marker() => OperationError::DeleteMarker {
+                key,
+                version: record.version(),
+                modified_ms: marker.modified_ms(),
+                is_named: named.is_some(),
+            },
+            (_, Some(version)) => OperationError::NoSuchVersion { key, version },
+            (_, None) => OperationError::NoSuchKey(key),
+        }
     }
 
     pub(crate) fn object_key(self) -> ObjectKey {

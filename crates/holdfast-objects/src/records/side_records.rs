@@ -1,4 +1,5 @@
-//! Mutable metadata of immutable siblings (rule D6): their ACLs and their tags.
+//! The changed ACLs and tags of a bucket that does not amend its siblings yet (rules D6, V6). While the bucket moves to
+//! amendments, side records are only read.
 //!
 //! A side record holds one attribute of one key. It is a small object in a strict hidden bucket, with a
 //! line for each sibling whose attribute was changed. So a change never writes the object, and a later
@@ -10,10 +11,11 @@
 //! **Weak**: that also happens if a stale read returns a sibling that was replaced or deleted. And
 //! a side record stays if its homes do not answer while its object is deleted.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{AttributeStore, Bucket};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{INLINE_BYTES_MAX, StoredBody};
 use holdfast_core::types::record::{Record, Sibling};
@@ -48,12 +50,15 @@ pub(crate) struct SideRecord {
     lines: SideLines,
 }
 
-/// The tags that were changed on the siblings of one key. Read them before the key's record.
-pub struct ChangedTags(Option<SideRecord>);
+/// The values that were changed on the siblings of one key, and are not among their headers. Read them before the key's
+/// record.
+pub struct ChangedValues<A>(Option<SideRecord>, PhantomData<A>);
 
-impl ChangedTags {
-    /// The sibling's present tags.
-    pub fn of(&self, sibling: &Sibling) -> Tags {
+pub type ChangedTags = ChangedValues<Tags>;
+
+impl<A: MutableAttribute> ChangedValues<A> {
+    /// The sibling's present value.
+    pub fn of(&self, sibling: &Sibling) -> A {
         match &self.0 {
             Some(side) => side.value_of(sibling),
             None => Attributes::of(sibling).get(),
@@ -61,9 +66,28 @@ impl ChangedTags {
     }
 }
 
+/// Whether changes of tags and ACLs go to side records. Otherwise they are amendments.
+pub(crate) const fn writes_lines(bucket: &Bucket) -> bool {
+    matches!(bucket.versions.attributes, AttributeStore::Beside)
+}
+
+const fn reads_lines(bucket: &Bucket) -> bool {
+    !matches!(bucket.versions.attributes, AttributeStore::Moved { .. })
+}
+
+/// Whether an object's tags may differ from those among its headers.
+pub(crate) const fn has_tag_lines(bucket: &Bucket) -> bool {
+    reads_lines(bucket) && BucketFeature::ChangedTags.is_in(bucket)
+}
+
 impl SideRecord {
     pub(crate) fn value_of<A: MutableAttribute>(&self, sibling: &Sibling) -> A {
         self.lines.value_of(sibling)
+    }
+
+    /// The encoded value in the sibling's line, if it has one.
+    pub(crate) fn text_of(&self, sibling: &Sibling) -> Option<String> {
+        self.lines.text_of(sibling).map(str::to_owned)
     }
 
     /// Sets the value of a sibling, and drops those of siblings that the object's record has replaced.
@@ -123,10 +147,25 @@ pub(crate) async fn prepare_side_records(backend: &Backend) -> BackendResult<()>
 
 impl RecordRef<'_> {
     pub(crate) async fn changed_tags(self) -> BackendResult<ChangedTags> {
-        if !BucketFeature::ChangedTags.is_in(self.bucket) {
-            return Ok(ChangedTags(None));
+        self.changed_values(has_tag_lines(self.bucket)).await
+    }
+
+    /// Only for a bucket that has ACLs.
+    pub(crate) async fn changed_acls(self) -> BackendResult<ChangedValues<Acl>> {
+        self.changed_values(reads_lines(self.bucket)).await
+    }
+
+    async fn changed_values<A: MutableAttribute>(self, has_lines: bool) -> BackendResult<ChangedValues<A>> {
+        if !has_lines || self.version.is_some_and(|version| !version.is_null()) {
+            return Ok(ChangedValues(None, PhantomData));
         }
-        Ok(ChangedTags(Some(Box::pin(self.side_record(Tags::FIELD)).await?)))
+        match Box::pin(self.side_record(A::FIELD)).await {
+            // A bucket that got its ACLs after it began to amend has never needed the hidden bucket.
+            Err(OperationError::NoHiddenBucket(_)) if !writes_lines(self.bucket) => {
+                Ok(ChangedValues(None, PhantomData))
+            }
+            side => Ok(ChangedValues(Some(side?), PhantomData)),
+        }
     }
 
     pub(crate) async fn side_record(self, field: &str) -> BackendResult<SideRecord> {
@@ -162,6 +201,9 @@ impl RecordRef<'_> {
 
     /// Removes the lines of siblings that are gone. A failure only wastes some bytes.
     pub(crate) async fn tidy_side_records(self) {
+        if !writes_lines(self.bucket) {
+            return;
+        }
         if self.bucket.access.ownership.of_objects.is_some() {
             Box::pin(self.tidy_side_record(Acl::FIELD)).await;
         }

@@ -3,7 +3,7 @@
 
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{Manifest, ManifestPart};
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::ids::{UploadId, VersionId};
 use holdfast_core::types::sealed::sealed_bytes;
 use holdfast_core::wire::request::{
     PutOutcome, ReadFault, UploadInfo, UploadPart, UploadState, UploadStep, WantedBodies, WriteError, WriteFault,
@@ -18,6 +18,7 @@ use crate::attributes::Attributes;
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
 use crate::operations::encryption::UnlockedUpload;
+use crate::operations::write::after_refusal;
 use crate::operations::{FoundObject, ObjectRef};
 use crate::quotas::QuotaDemand;
 use crate::server::samples::SampledOperation;
@@ -27,6 +28,8 @@ use crate::server::samples::SampledOperation;
 pub struct CompletedObject {
     pub etag: String,
     pub checksum: Option<Checksum>,
+    /// `None` in a bucket that never had versioning.
+    pub version: Option<VersionId>,
 }
 
 impl ObjectRef<'_> {
@@ -39,10 +42,10 @@ impl ObjectRef<'_> {
             UploadState::Open => self.complete_with(upload, completion).await,
             // A Paxos round has left a receipt, which also answers after the object was replaced (rule C8).
             UploadState::Completed if is_round => match self.complete_with(upload, completion).await {
-                Err(error) if is_no_repetition(&error) => self.completed_before(completion).await,
+                Err(error) if is_no_repetition(&error) => self.completed_before(id, completion).await,
                 result => result,
             },
-            UploadState::Completed => self.completed_before(completion).await,
+            UploadState::Completed => self.completed_before(id, completion).await,
             UploadState::Aborted => Err(OperationError::NoSuchUpload),
         }
     }
@@ -60,8 +63,13 @@ impl ObjectRef<'_> {
             upload.parts.iter().map(|part| part.size).sum(),
             checksum.as_ref(),
         )?;
-        let etag = self.write_parts(upload, checksum.as_ref(), condition).await?.etag;
-        Ok(CompletedObject { etag, checksum })
+        let PutOutcome { etag, version, .. } = self.write_parts(upload, checksum.as_ref(), condition).await?;
+        let version = self.shown_version(version);
+        Ok(CompletedObject {
+            etag,
+            checksum,
+            version,
+        })
     }
 
     /// Completes an open upload for a client that says nothing of the whole object. No chosen parts
@@ -131,44 +139,75 @@ impl ObjectRef<'_> {
             checksums: part.checksums,
         });
         let manifest = Manifest { parts: parts.collect() };
-        let request = self.unjudged().upload(UploadStep::Complete {
+        let step = UploadStep::Complete {
             id,
             etag,
             headers,
             manifest,
             condition,
-        });
+        };
         let samples = &self.backend.samples;
         let sample = samples.begin();
-        let outcome = self.backend.client.complete_upload(id, request).await;
+        let outcome = match self.complete_once(id, step.clone()).await {
+            Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
+                let bucket = &self.changed_bucket(&refusal).await?;
+                let written = ObjectRef { bucket, ..self }.complete_once(id, step).await;
+                written.map_err(|error| after_refusal(&refusal, error))?
+            }
+            written => written?,
+        };
         drop(admission);
-        let outcome = outcome.map_err(|error| self.unjudged().write_failed(error))?;
         if let Some(started) = sample {
             samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
         }
         self.events()
-            .announce(EventName::COMPLETE, outcome.dot.tick, Some((size, &outcome.etag)))
+            .announce(
+                EventName::COMPLETE,
+                outcome.dot.tick,
+                outcome.version,
+                Some((size, &outcome.etag)),
+            )
             .await?;
         Ok(outcome)
     }
 
-    async fn completed_before(self, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
-        let etag = etag_of_parts(completion.parts.iter().map(|part| part.etag.as_str()));
-        let got = self.record(None, WantedBodies::None).await?;
-        match (got.record.visible(), etag) {
-            (Some(sibling), Some(etag)) if sibling.content.etag == etag => {
-                let mut found = FoundObject::new(&got, sibling);
-                if Checksum::stored(&sibling.content.headers).is_some() {
-                    found = self.unlock(found).await?;
-                }
-                let checksum = Checksum::stored(&found.sibling.content.headers);
-                check_claims(completion, sibling.content.size, checksum.as_ref())?;
-                // The first attempt may have ended before its event.
-                self.events().announce_sibling(EventName::COMPLETE, sibling).await?;
-                Ok(CompletedObject { etag, checksum })
-            }
-            _ => Err(OperationError::NoSuchUpload),
+    async fn complete_once(self, id: UploadId, mut step: UploadStep) -> BackendResult<PutOutcome> {
+        if let UploadStep::Complete { headers, .. } = &mut step {
+            self.finish_lock(headers).await?;
         }
+        let record = self.unjudged();
+        let outcome = self.backend.client.complete_upload(id, record.upload(step)).await;
+        outcome.map_err(|error| record.write_failed(error))
+    }
+
+    /// The upload has become a version of its own or the null version, by the bucket's state at that time.
+    async fn completed_before(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
+        let etag = etag_of_parts(completion.parts.iter().map(|part| part.etag.as_str()));
+        let etag = etag.ok_or(OperationError::NoSuchUpload)?;
+        let own = (self.bucket.settings.versioning.has_versions()).then(|| VersionId::of_upload(id, &etag));
+        for version in own.into_iter().chain([VersionId::NULL]) {
+            let got = self.at(Some(version)).record(None, WantedBodies::None).await?;
+            let Some(sibling) = got.record.visible().filter(|sibling| sibling.content.etag == etag) else {
+                continue;
+            };
+            let mut found = FoundObject::new(&got, sibling);
+            if Checksum::stored(&sibling.content.headers).is_some() {
+                found = self.unlock(found).await?;
+            }
+            let checksum = Checksum::stored(&found.sibling.content.headers);
+            check_claims(completion, sibling.content.size, checksum.as_ref())?;
+            // The first attempt may have ended before its event.
+            self.events()
+                .announce_sibling(EventName::COMPLETE, version, sibling)
+                .await?;
+            let version = self.shown_version(version);
+            return Ok(CompletedObject {
+                etag,
+                checksum,
+                version,
+            });
+        }
+        Err(OperationError::NoSuchUpload)
     }
 }
 

@@ -1,0 +1,161 @@
+//! Object lock (rule V8): the lock of a new version, and reads and changes of retention and legal hold.
+//!
+//! **Invariant**: only a round judges whether a lock allows a change or a removal. This file judges the client, and
+//! tells the round whether it may bypass governance.
+
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::lock::{Lock, Retention};
+use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::error::S3Error;
+
+use super::{FoundObject, ObjectRef};
+use crate::access::rights::Ruling;
+use crate::access::{Caller, WantedAction};
+use crate::attributes::{self, Attributes, KeySource, StoredHeaders, s3_lock};
+use crate::error::BackendResult;
+use crate::records::side_records::CONTENDED;
+
+impl ObjectRef<'_> {
+    /// Adds the lock that a request gives a new object to the headers that are stored.
+    pub async fn add_lock(
+        self,
+        caller: &Caller,
+        wanted: WantedAction<'_>,
+        lock: Lock,
+        stored: &mut StoredHeaders,
+    ) -> BackendResult<()> {
+        if lock == Lock::default() {
+            return Ok(());
+        }
+        self.require_lock_bucket()?;
+        let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+        let wanted = WantedAction {
+            lock: Some(&lock),
+            ..wanted.knowing(facts.as_deref())
+        };
+        // Not every front end has the lock among the headers by which the request was judged.
+        self.require(caller, wanted)?;
+        if lock.retention.is_some() {
+            self.require(caller, wanted.also("PutObjectRetention"))?;
+        }
+        if lock.legal_hold.is_some() {
+            self.require(caller, wanted.also("PutObjectLegalHold"))?;
+        }
+        s3_lock(lock).require_future(unix_ms())?;
+        Ok(attributes::add(stored, &lock)?)
+    }
+
+    /// Gives a version the bucket's default retention when it is committed, and keeps the key that it needs.
+    pub(super) async fn finish_lock(self, headers: &mut StoredHeaders) -> BackendResult<()> {
+        if self.bucket.settings.versioning != Versioning::Locked {
+            return Ok(());
+        }
+        let requested: Lock = Attributes::new(headers).get();
+        let lock = requested.or_default(self.bucket.versions.default_retention, unix_ms());
+        if lock == Lock::default() {
+            return Ok(());
+        }
+        attributes::remove::<Lock>(headers);
+        attributes::add(headers, &lock)?;
+        self.keep_key(headers).await
+    }
+
+    /// Keeps the named key of a version that is about to be locked from being deleted.
+    async fn keep_key(self, headers: &[(String, String)]) -> BackendResult<()> {
+        match Attributes::new(headers).key_source() {
+            KeySource::Named(id) => Box::pin(self.backend.note_locked_key(self.bucket, id)).await,
+            KeySource::Cluster | KeySource::Customer => Ok(()),
+        }
+    }
+
+    pub async fn lock(self) -> BackendResult<(VersionId, Lock)> {
+        self.require_lock_bucket()?;
+        let found = self.get(WantedBodies::None).await?;
+        Ok((found.version, found.sibling.content.lock()))
+    }
+
+    /// The parts of a version's lock that a client may read.
+    pub fn shown_lock(self, caller: &Caller, found: &FoundObject) -> Lock {
+        self.readable_part(caller, found.sibling.content.lock())
+    }
+
+    pub fn readable_part(self, caller: &Caller, lock: Lock) -> Lock {
+        let may = |action| self.allows(caller, WantedAction::on_object(action, self.key));
+        Lock {
+            retention: lock.retention.filter(|_| may("GetObjectRetention")),
+            legal_hold: lock.legal_hold.filter(|_| may("GetObjectLegalHold")),
+            by_default: None,
+        }
+    }
+
+    /// Replaces the retention, or removes it.
+    pub async fn set_retention(self, retention: Option<Retention>, asks_bypass: bool) -> BackendResult<VersionId> {
+        self.require_lock_bucket()?;
+        let lock = Lock {
+            retention,
+            ..Lock::default()
+        };
+        s3_lock(lock).require_future(unix_ms())?;
+        self.events().require_room(EventName::PUT_RETENTION).await?;
+        let bypasses = asks_bypass && self.may_bypass_governance(Some(&lock));
+        let FoundObject { version, sibling, .. } = self.change_lock(Change::Retention(retention), bypasses).await?;
+        let events = self.events();
+        events
+            .announce_sibling(EventName::PUT_RETENTION, version, &sibling)
+            .await?;
+        Ok(version)
+    }
+
+    pub async fn set_legal_hold(self, is_on: bool) -> BackendResult<VersionId> {
+        self.require_lock_bucket()?;
+        Ok(self.change_lock(Change::LegalHold(is_on), false).await?.version)
+    }
+
+    async fn change_lock(self, change: Change, bypasses_governance: bool) -> BackendResult<FoundObject> {
+        let locks = matches!(change, Change::Retention(Some(_)) | Change::LegalHold(true));
+        for _ in 0..CHANGE_ATTEMPTS_MAX {
+            let found = self.get(WantedBodies::None).await?;
+            if found.version.is_null() && locks {
+                let message = "This object was written while versioning was off, and such a null version cannot be \
+                               locked. Copy it onto itself with the version id null, and lock the copy.";
+                return Err(InvalidRequest.because(message).into());
+            }
+            if locks {
+                self.keep_key(&found.sibling.content.headers).await?;
+            }
+            let read = (found.version, &found.sibling);
+            if found.version.is_null() || self.amend(read, change.clone(), bypasses_governance).await? {
+                return Ok(found);
+            }
+        }
+        Err(CONTENDED)
+    }
+
+    /// A job never may. A client that asks without the right is treated as one that has not asked, because tools send
+    /// the header with every removal.
+    pub(super) fn may_bypass_governance(self, lock: Option<&Lock>) -> bool {
+        let wanted = WantedAction {
+            lock,
+            ..WantedAction::on_object("BypassGovernanceRetention", self.key)
+        };
+        self.caller.is_some_and(|caller| self.allows(caller, wanted))
+    }
+
+    fn allows(self, caller: &Caller, wanted: WantedAction<'_>) -> bool {
+        let (bucket, wanted) = (self.bucket, wanted.at(self.version));
+        self.backend.rule(caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
+    }
+
+    fn require_lock_bucket(self) -> BackendResult<()> {
+        if self.bucket.settings.versioning == Versioning::Locked {
+            return Ok(());
+        }
+        Err(S3Error::no_lock_configuration().into())
+    }
+}

@@ -1,0 +1,109 @@
+//! Brings an old version back as a new current one, for undelete and rewind.
+//!
+//! The new version has the body, metadata, tags, checksum and encryption of the old one. Its ACL and its lock are those
+//! of any new object, because an old grant must not return unasked.
+//!
+//! **Invariant**: a restore removes and replaces nothing, so it needs a bucket whose versioning is enabled.
+
+use holdfast_core::types::content::ManifestPart;
+use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_s3::error::ErrorCode::InvalidBucketState;
+use holdfast_s3::model::checksum::{Checksum, ChecksumType, UploadChecksum};
+use holdfast_s3::model::digests::DeclaredDigests;
+use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
+use holdfast_s3::operation::objects::CopyChanges;
+
+use super::copy::{SourceObject, blame_source};
+use super::{CommittedObject, ObjectRef};
+use crate::access::{Caller, WantedAction};
+use crate::attributes::{self, Attributes, StoredHeaders};
+use crate::error::BackendResult;
+use crate::records::WriteOptions;
+
+impl ObjectRef<'_> {
+    /// The caller must have been judged for a put. Whether it may read the old version is judged here.
+    pub async fn restore(
+        self,
+        caller: &Caller,
+        version: VersionId,
+        options: WriteOptions,
+    ) -> BackendResult<CommittedObject> {
+        if !self.bucket.settings.versioning.is_enabled() {
+            return Err(InvalidBucketState
+                .because(format!(
+                    "Versioning is not enabled, so a restore would replace an object for good. Run `holdfast bucket \
+                     set {} --versioning` first.",
+                    self.bucket.name
+                ))
+                .into());
+        }
+        let wanted = WantedAction::get(self.key).at(Some(version));
+        let (source, tags) =
+            SourceObject::open(self.backend, caller, &self.bucket.name, wanted, self.encryption, true).await?;
+        let old = &source.found.sibling.content.headers;
+        let encryption = Attributes::new(old).encryption();
+        let target = (self.at(None).by(caller)).with_encryption(encryption.as_ref().or(self.encryption));
+        let mut headers = Vec::from_iter(old.iter().filter(|(name, _)| name == WEBSITE_REDIRECT).cloned());
+        let wanted = WantedAction::put(self.key);
+        target.add_acl(caller, wanted, &mut headers).await?;
+        let tags = tags.unwrap_or_default();
+        target.inherit_tags(caller, wanted, &tags, &mut headers).await?;
+        if let Some(parts) = source.found.parts()? {
+            let headers = attributes::of_copy(headers, old)?;
+            return Box::pin(target.restore_parts(caller, &source, &parts, headers, options)).await;
+        }
+        let unchanged = CopyChanges {
+            headers,
+            replaces_headers: false,
+            replaces_tags: false,
+            algorithm: None,
+        };
+        Box::pin(target.copy_sibling(&source, unchanged, options)).await
+    }
+
+    /// A copy in one piece would change the ETag, and could not exceed 5 GiB.
+    async fn restore_parts(
+        self,
+        caller: &Caller,
+        source: &SourceObject<'_>,
+        parts: &[ManifestPart],
+        headers: StoredHeaders,
+        options: WriteOptions,
+    ) -> BackendResult<CommittedObject> {
+        let content = &source.found.sibling.content;
+        let checksum = Checksum::stored(&content.headers);
+        let chosen = checksum.as_ref().map(|checksum| UploadChecksum {
+            algorithm: checksum.algorithm,
+            kind: ChecksumType::of(&checksum.value),
+        });
+        self.check_room_for(content.size).await?;
+        let for_answer = attributes::for_answer(&content.headers);
+        let upload = self
+            .create_upload(caller.initiator().to_owned(), headers, chosen)
+            .await?;
+        let copy = async {
+            let mut start = 0;
+            for part in parts {
+                let body = source
+                    .body(start..start + part.size, DeclaredDigests::default())
+                    .await?;
+                self.put_part(upload, part.number, body).await.map_err(blame_source)?;
+                start += part.size;
+            }
+            self.join_parts(UploadId(upload.id), &[], options.condition).await
+        };
+        let outcome = copy.await;
+        if outcome.is_err() {
+            // The client does not know this upload, so it could not abort it.
+            let _ = self.abort_upload(UploadId(upload.id)).await;
+        }
+        outcome.map(|outcome| CommittedObject {
+            version: Some(outcome.version),
+            source_version: Some(source.found.version),
+            outcome,
+            size: content.size,
+            checksum,
+            headers: for_answer,
+        })
+    }
+}

@@ -1,0 +1,112 @@
+//! The last step of a client's write, which depends on the bucket's versioning and object lock.
+//!
+//! Those may change while a body arrives. Homes then refuse the write (rule V4), and it is made once more by the new
+//! settings. A job must not do that, because it has decided by the old ones, so it writes to the record directly.
+
+use std::sync::Arc;
+
+use holdfast_core::types::amendment::{Amendment, Change};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::record::Sibling;
+use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WriteError, WriteFault};
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::model::acl::Acl;
+use holdfast_s3::model::object_headers;
+use holdfast_s3::model::tags::Tags;
+
+use super::ObjectRef;
+use crate::attributes::Attribute;
+use crate::error::{BackendResult, OperationError};
+use crate::records::WriteOptions;
+
+impl ObjectRef<'_> {
+    pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+        match self.write_once(value.clone(), options.clone()).await {
+            Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
+                // The box keeps the second attempt from enlarging the future of every write.
+                Box::pin(async {
+                    let bucket = &self.changed_bucket(&refusal).await?;
+                    let written = ObjectRef { bucket, ..self }.write_once(value, options).await;
+                    written.map_err(|error| after_refusal(&refusal, error))
+                })
+                .await
+            }
+            written => written,
+        }
+    }
+
+    async fn write_once(self, mut value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+        self.refuse_context(&options)?;
+        if let PutValue::Object { headers, .. } = &mut value {
+            self.finish_lock(headers).await?;
+        }
+        self.unjudged().write(value, options).await
+    }
+
+    /// A context says which siblings a write replaces, and versions are not replaced.
+    pub(super) fn refuse_context(self, options: &WriteOptions) -> BackendResult<()> {
+        if options.context.is_some() && self.bucket.settings.versioning.has_versions() {
+            let message = "A write to a bucket with versioning cannot have a context. Send it without one, or with \
+                           If-Match.";
+            return Err(InvalidRequest.because(message).into());
+        }
+        Ok(())
+    }
+
+    /// The bucket as a majority knows it, after a home has refused its older settings.
+    pub(super) async fn changed_bucket(self, refusal: &WriteError) -> BackendResult<Arc<Bucket>> {
+        let Ok(bucket) = self.backend.client.read_bucket(&self.bucket.name).await else {
+            return Err(refusal.clone().into());
+        };
+        let (state, fault) = (refusal.state, WriteFault::BucketDeleted);
+        let same = bucket.filter(|bucket| bucket.settings.id == self.bucket.settings.id);
+        same.ok_or_else(|| WriteError { state, fault }.into())
+    }
+
+    /// Changes the tags, the ACL or the lock of a sibling that was read (rule V6). Returns false if it is gone.
+    pub(super) async fn amend(
+        self,
+        (version, sibling): (VersionId, &Sibling),
+        change: Change,
+        bypasses_governance: bool,
+    ) -> BackendResult<bool> {
+        check_size(sibling, &change)?;
+        let amendment = Amendment {
+            version,
+            sibling: sibling.request,
+            change,
+            bypasses_governance,
+            only_if_unamended: false,
+        };
+        let value = PutValue::Amendment(Box::new(amendment));
+        match self.write(value, WriteOptions::default()).await {
+            Err(OperationError::NoSuchKey(_)) => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+}
+
+/// The error of a second attempt must not claim that nothing has changed if the first one may still take effect.
+pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> OperationError {
+    if let OperationError::Write(second) = &mut error
+        && refusal.state == StateChange::Unknown
+    {
+        second.state = StateChange::Unknown;
+    }
+    error
+}
+
+/// Amended headers have the same limit as those of a put.
+fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
+    let (name, text) = match change {
+        Change::Tags(text) => (Tags::HEADER, text),
+        Change::Acl(text) => (Acl::HEADER, text),
+        Change::Retention(_) | Change::LegalHold(_) => return Ok(()),
+    };
+    let mut headers = sibling.content.headers.clone();
+    object_headers::set(&mut headers, name, text.clone());
+    headers.retain(|(its, value)| its != name || !value.is_empty());
+    object_headers::sort_and_check(headers)?;
+    Ok(())
+}
