@@ -1,16 +1,23 @@
 //! Orphans: objects of a deleted bucket, taken by nodes that had not heard of the deletion (rule B5).
 //!
-//! **Invariant.** Recovery replaces nothing, and removes an orphan only after its copy is written.
+//! **Invariant.** Recovery replaces nothing, and removes an orphan only after its copy is written. Nothing
+//! removes a version while it is locked (rule V11).
 //!
-//! **Weak**: recovery is a copy, so it takes objects of up to 5 GiB.
+//! **Weak**: recovery is a copy, so it takes objects of up to 5 GiB, and versions get new ids and dates.
 
 use std::sync::Arc;
 
 use holdfast_core::registry::N_DEFAULT;
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
-use holdfast_core::types::condition::WriteCondition;
-use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
+use holdfast_core::types::bucket::{
+    Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
+};
+use holdfast_core::types::condition::{Unmet, WriteCondition};
+use holdfast_core::types::ids::{BucketId, VersionId};
+use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::error::ErrorCode::InvalidBucketState;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::names::check_key;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::operation::objects::CopyChanges;
@@ -19,6 +26,7 @@ use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::dots::dot_text;
 use crate::error::{BackendResult, OperationError};
+use crate::listing::{VersionPosition, VersionQuery, page_of_versions};
 use crate::operations::copy::SourceObject;
 use crate::operations::{FoundObject, ObjectRef};
 use crate::records::WriteOptions;
@@ -30,7 +38,14 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
     let mut bucket = match registry.bucket_by_id(id) {
         Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
         None if let Some(present) = registry.past_buckets().get(&id) => {
-            past_bucket(id, present.name.clone(), present.settings.shards)
+            // Its settings are forgotten, so it is handled as the most protected bucket that it can have been.
+            let node = backend.server.node().and_then(|node| node.running());
+            let versioning = if node.is_some_and(|node| node.has_used_versions()) {
+                Versioning::Locked
+            } else {
+                Versioning::Off
+            };
+            past_bucket(id, present, versioning)
         }
         _ => return None,
     };
@@ -39,18 +54,19 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
 }
 
 /// A deleted bucket whose row was replaced by a new bucket of the same name. Homes assume the defaults for it.
-fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
+fn past_bucket(id: BucketId, present: &Bucket, versioning: Versioning) -> Bucket {
     Bucket {
-        name,
+        name: present.name.clone(),
         settings: BucketSettings {
             id,
             version: 1,
-            shards,
+            shards: present.settings.shards,
             n: N_DEFAULT,
             r: N_DEFAULT,
             w: N_DEFAULT,
             sloppy: false,
             strict: false,
+            versioning,
         },
         owner: String::new(),
         created_ms: 0,
@@ -58,13 +74,180 @@ fn past_bucket(id: BucketId, name: String, shards: u16) -> Bucket {
         state: BucketState::Deleted,
         deletions: 0,
         access: BucketAccess::default(),
+        versions: BucketVersions::default(),
     }
 }
 
+/// What became of the orphans of one key.
+#[derive(Default, Debug)]
+pub struct OrphanOutcome {
+    /// Their keys in the other bucket.
+    pub recovered_as: Vec<String>,
+    /// The versions that stay orphans, because they are locked.
+    pub locked: u64,
+}
+
+/// A version or a marker in the history of a key.
+struct HistoryEntry {
+    version: VersionId,
+    is_marker: bool,
+}
+
 impl ObjectRef<'_> {
-    /// Moves this orphan into a bucket, and returns its keys there. The newest sibling keeps the
-    /// key, and each other one gets its dot appended.
-    pub async fn recover_orphan(self, into: &Bucket) -> BackendResult<Vec<String>> {
+    /// Moves the orphans of this key into a bucket.
+    pub async fn recover_orphan(self, into: &Bucket) -> BackendResult<OrphanOutcome> {
+        let Some(history) = self.orphaned_history().await? else {
+            let recovered_as = self.recover_siblings(into).await?;
+            return Ok(OrphanOutcome {
+                recovered_as,
+                locked: 0,
+            });
+        };
+        let target = self.backend.object(into, self.key);
+        self.check_target(&history, into).await?;
+        for entry in &history[self.count_recovered(&history, target).await?..] {
+            if entry.is_marker {
+                target.delete(WriteOptions::default()).await?;
+            } else {
+                let source = self.source_at(entry.version).await?;
+                target
+                    .copy_sibling(&source, unchanged(&source), WriteOptions::default())
+                    .await?;
+            }
+        }
+        Ok(OrphanOutcome {
+            recovered_as: vec![self.key.to_owned()],
+            locked: self.remove_unlocked(&history).await?,
+        })
+    }
+
+    /// Deletes the orphans of this key for good, except for locked versions.
+    pub async fn discard_orphan(self) -> BackendResult<OrphanOutcome> {
+        let mut outcome = OrphanOutcome::default();
+        match self.orphaned_history().await? {
+            Some(history) => outcome.locked = self.remove_unlocked(&history).await?,
+            None => self.delete_seen(&self.orphan(WantedBodies::None).await?).await?,
+        }
+        Ok(outcome)
+    }
+
+    /// `None` if the key has nothing but what a bucket without versioning can hold.
+    async fn orphaned_history(self) -> BackendResult<Option<Vec<HistoryEntry>>> {
+        if !self.bucket.settings.versioning.has_versions() {
+            return Ok(None);
+        }
+        let history = self.history().await?;
+        let is_plain = history.iter().all(|entry| entry.version.is_null() && !entry.is_marker);
+        Ok((!is_plain).then_some(history))
+    }
+
+    /// The versions and markers of this key, from old to new.
+    async fn history(self) -> BackendResult<Vec<HistoryEntry>> {
+        let (mut history, mut next) = (Vec::new(), Some(VersionPosition::default()));
+        while let Some(after) = next {
+            let query = VersionQuery {
+                prefix: self.key,
+                delimiter: "",
+                after,
+                count_max: PAGE_ENTRIES_MAX,
+            };
+            let page = page_of_versions(&self.backend.client, self.bucket, query).await?;
+            let own = page.versions().filter(|listed| listed.key == self.key);
+            history.extend(own.map(|listed| HistoryEntry {
+                version: listed.version,
+                is_marker: listed.is_marker,
+            }));
+            next = page.next.filter(|next| next.key == self.key);
+        }
+        history.reverse();
+        Ok(history)
+    }
+
+    /// Refuses a bucket that could not keep all versions, or their locks.
+    async fn check_target(self, history: &[HistoryEntry], into: &Bucket) -> BackendResult<()> {
+        let refusal = |option: &str| {
+            let (key, name) = (self.key, &into.name);
+            let message =
+                format!("The orphan {key} has versions that need `holdfast bucket set hf://{name} {option}`.");
+            Err(InvalidBucketState.because(message).into())
+        };
+        if into.settings.versioning != Versioning::Locked {
+            for entry in history {
+                if self.is_locked(entry).await? {
+                    return refusal("--lock on");
+                }
+            }
+        }
+        if !into.settings.versioning.is_enabled() {
+            return refusal("--versioning");
+        }
+        Ok(())
+    }
+
+    /// How many of the orphans an earlier recovery has copied. It may have ended among its copies, or among its
+    /// removals. Fails if further copies would hide a version that is none of them.
+    async fn count_recovered(self, history: &[HistoryEntry], target: Self) -> BackendResult<usize> {
+        let (present, mut count) = (target.history().await?, 0);
+        for there in &present {
+            let is_same = match history.get(count) {
+                None => break,
+                Some(entry) if entry.is_marker || there.is_marker => entry.is_marker == there.is_marker,
+                Some(entry) => {
+                    let source = self.source_at(entry.version).await?;
+                    target.at(Some(there.version)).has_body_of(&source).await?
+                }
+            };
+            count += usize::from(is_same);
+        }
+        if count < history.len() && count < present.len() {
+            return Err(OperationError::PreconditionFailed);
+        }
+        Ok(count)
+    }
+
+    /// Removes from old to new, so that no deleted object shows again. Returns how many versions are locked.
+    async fn remove_unlocked(self, history: &[HistoryEntry]) -> BackendResult<u64> {
+        let mut locked = 0;
+        for entry in history {
+            let removal = PutValue::Removal {
+                version: entry.version,
+                bypasses_governance: false,
+            };
+            let options = WriteOptions {
+                wait_all: true,
+                ..WriteOptions::default()
+            };
+            // The round judges the lock, too, but it asks only a majority, which need not have the orphan.
+            if self.is_locked(entry).await? {
+                locked += 1;
+                continue;
+            }
+            match self.unjudged().write(removal, options).await {
+                Err(OperationError::Write(error)) if error.fault == WriteFault::Unmet(Unmet::Locked) => locked += 1,
+                written => written.map(drop)?,
+            }
+        }
+        Ok(locked)
+    }
+
+    async fn is_locked(self, entry: &HistoryEntry) -> BackendResult<bool> {
+        let got = self.at(Some(entry.version)).record(None, WantedBodies::None).await?;
+        let value = got.record.visible();
+        Ok(value.is_some_and(|value| value.content.lock().is_active(unix_ms())))
+    }
+
+    async fn source_at(&self, version: VersionId) -> BackendResult<SourceObject<'_>> {
+        let found = self.at(Some(version)).get(WantedBodies::Newest).await?;
+        Ok(SourceObject {
+            backend: self.backend,
+            bucket: Arc::new(self.bucket.clone()),
+            key: self.key,
+            found: self.unlock(found).await?,
+        })
+    }
+
+    /// Returns the keys of the copies. The newest sibling keeps the key, and each other one gets its dot appended.
+    async fn recover_siblings(self, into: &Bucket) -> BackendResult<Vec<String>> {
         let got = self.orphan(WantedBodies::All).await?;
         let mut keys = Vec::new();
         for sibling in got.record.siblings().iter().rev() {
@@ -90,11 +273,6 @@ impl ObjectRef<'_> {
         Ok(keys)
     }
 
-    /// Deletes this orphan for good.
-    pub async fn discard_orphan(self) -> BackendResult<()> {
-        self.delete_seen(&self.orphan(WantedBodies::None).await?).await
-    }
-
     async fn orphan(self, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         let got = self.record(None, bodies).await?;
         if got.record.visible().is_none() {
@@ -113,13 +291,7 @@ impl ObjectRef<'_> {
             ..WriteOptions::default()
         };
 
-        let unchanged = CopyChanges {
-            headers: Attributes::of(&source.found.sibling).only::<Tags>(),
-            replaces_headers: false,
-            replaces_tags: false,
-            algorithm: None,
-        };
-        let result = self.copy_sibling(source, unchanged, options).await;
+        let result = self.copy_sibling(source, unchanged(source), options).await;
         // An earlier recovery may have ended between its copy and its deletion.
         if let Err(OperationError::Write(WriteError {
             fault: WriteFault::Unmet(_),
@@ -149,6 +321,28 @@ impl ObjectRef<'_> {
             wait_all: true,
             ..WriteOptions::default()
         };
+        if self.bucket.settings.versioning.has_versions() {
+            // A deletion would put a marker.
+            return self.unjudged().write(PutValue::Expiry, options).await.map(drop);
+        }
         self.delete(options).await.map(drop)
+    }
+}
+
+/// A copy that keeps the metadata and the tags of its source, and its lock while that is in force.
+fn unchanged(source: &SourceObject<'_>) -> CopyChanges {
+    let mut headers = Attributes::of(&source.found.sibling).only::<Tags>();
+    let lock = Lock {
+        by_default: None,
+        ..source.found.sibling.content.lock()
+    };
+    if lock.is_active(unix_ms()) {
+        headers.push((LOCK_HEADER.to_owned(), lock.encode()));
+    }
+    CopyChanges {
+        headers,
+        replaces_headers: false,
+        replaces_tags: false,
+        algorithm: None,
     }
 }

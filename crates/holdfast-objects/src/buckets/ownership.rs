@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketOwnership};
+use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketOwnership, Versioning};
 use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::headers;
@@ -15,6 +15,7 @@ use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, Requ
 use http::HeaderMap;
 use tracing::warn;
 
+use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
 use crate::access::{Caller, WantedAction, block_of};
@@ -92,14 +93,21 @@ pub async fn create_bucket(
         headers,
         ..WantedAction::on_bucket("CreateBucket")
     };
-    let (wants_strict, denied) = (new.strict, || caller.denied(name, wanted));
+    let denied = || caller.denied(name, wanted);
     if caller.principal.is_empty() {
         return Err(denied());
     }
     let may_create = backend.rule(caller, name, None, wanted)? == Ruling::Allowed;
     let outcome = if may_create {
+        if new.versioning.has_versions() {
+            backend.authorize(caller, name, None, wanted.also("PutBucketVersioning"))?;
+        }
+        if new.versioning == Versioning::Locked {
+            backend.authorize(caller, name, None, wanted.also("PutBucketObjectLockConfiguration"))?;
+        }
+        check_new_bucket(backend, &new)?;
         new.ownership = first_ownership(backend, caller, name, wanted).await?;
-        create_within_limit(backend, name, new).await?
+        create_within_limit(backend, name, new.clone()).await?
     } else {
         CreateBucketOutcome {
             bucket: backend.client.bucket(name).await?.ok_or_else(denied)?,
@@ -121,7 +129,8 @@ pub async fn create_bucket(
         Ruling::LeftToAcl | Ruling::OutOfScope if backend.is_in_scope(caller, name) => {}
         _ => return Err(denied()),
     }
-    if wants_strict && !bucket.settings.strict {
+    check_existing_bucket(bucket, &new)?;
+    if new.strict && !bucket.settings.strict {
         return Err(OperationError::BucketNotStrict(name.to_owned()));
     }
     if let Some(request) = headers.filter(|_| !outcome.created) {

@@ -84,6 +84,12 @@ impl Backend {
         Ok(())
     }
 
+    /// Must succeed before a version under this named key is locked. The key then stays while the bucket exists.
+    pub async fn note_locked_key(&self, bucket: &Bucket, key_id: &str) -> BackendResult<()> {
+        // The box keeps this rarely used future from enlarging the future of every put.
+        Box::pin(self.keyring.pin(key_id, bucket.settings.id)).await
+    }
+
     /// Creates what later writes under this configuration will need.
     async fn prepare_for(&self, parsed: AnyConfiguration) -> BackendResult<()> {
         if parsed.is::<BucketEncryption>() {

@@ -8,15 +8,18 @@
 //!
 //! **Weak**: unless a file gives the master key, it lies on the same disks as the objects.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::ReadFault;
-use holdfast_node::cluster::ClusterClient;
+use holdfast_node::cluster::{CLUSTER_KEYS, ClusterClient, NAMED_KEYS};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::hex;
-use holdfast_s3::error::ErrorCode::{InvalidRequest, KmsNotFound, ServiceUnavailable};
+use holdfast_s3::error::ErrorCode::{InvalidBucketState, InvalidRequest, KmsNotFound, ServiceUnavailable};
+use holdfast_s3::error::S3Error;
 use holdfast_s3::model::encryption::{KMS_KEY_DEFAULT, key_name};
 use holdfast_s3::sts::is_name;
 use parking_lot::Mutex;
@@ -28,8 +31,6 @@ use crate::error::BackendResult;
 
 /// The name of the master key among the secrets.
 pub(crate) const MASTER_KEY: &str = "master-key";
-pub(super) const CLUSTER_KEYS: &str = "encryption/cluster-keys";
-const NAMED_KEYS: &str = "encryption/key/";
 /// Stands in place of a master key that a file gives.
 pub(super) const FROM_FILE: &str = "file";
 /// More cluster keys would not fit into one setting.
@@ -45,6 +46,8 @@ pub struct EncryptionKeys {
     client: ClusterClient,
     master_file: Option<PathBuf>,
     known: Mutex<KnownKeys>,
+    /// The named keys that lock buckets are known to have pinned. A pin lasts as long as its bucket.
+    pinned: Mutex<HashSet<(BucketId, String)>>,
     last_report: Mutex<Option<MasterKeyReport>>,
     /// Whether most other nodes lack the master key too, as far as this node has asked them.
     pub is_missed_widely: AtomicBool,
@@ -66,6 +69,7 @@ impl EncryptionKeys {
             client,
             master_file,
             known: Mutex::default(),
+            pinned: Mutex::default(),
             last_report: Mutex::default(),
             is_missed_widely: AtomicBool::new(false),
             has_warned_of_unsigned: AtomicBool::new(false),
@@ -286,12 +290,7 @@ impl EncryptionKeys {
             name if is_name(name) => self.client.setting(&[NAMED_KEYS, name].concat()).await?,
             _ => None,
         };
-        let missing = || {
-            KmsNotFound.because(format!(
-                "There is no key {id:.128}. See `holdfast encryption-key list`."
-            ))
-        };
-        Ok(salt.ok_or_else(missing)?)
+        Ok(salt.ok_or_else(|| no_such_key(id))?)
     }
 
     pub async fn names(&self) -> BackendResult<Vec<String>> {
@@ -313,10 +312,37 @@ impl EncryptionKeys {
         Ok(())
     }
 
-    pub async fn delete(&self, name: &str) -> BackendResult<()> {
-        self.client
-            .change_setting(&[NAMED_KEYS, name].concat(), |_| None)
-            .await?;
+    /// Keeps the named key with this id from being deleted while a lock bucket exists (rule V8).
+    pub(crate) async fn pin(&self, id: &str, bucket: BucketId) -> BackendResult<()> {
+        let name = key_name(id);
+        let pin = (bucket, name.to_owned());
+        if name == KMS_KEY_DEFAULT || self.pinned.lock().contains(&pin) {
+            return Ok(());
+        }
+        if !self.client.pin_setting(&[NAMED_KEYS, name].concat(), bucket).await? {
+            return Err(no_such_key(id).into());
+        }
+        self.pinned.lock().insert(pin);
         Ok(())
     }
+
+    /// Deletes a named key, unless a lock bucket has used it.
+    pub async fn delete(&self, name: &str) -> BackendResult<()> {
+        let pinning = self.client.remove_unless_pinned(&[NAMED_KEYS, name].concat()).await?;
+        if pinning.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = pinning.iter().map(|bucket| bucket.name.as_str()).collect();
+        let message = format!(
+            "The key {name} encrypts versions that were locked, and stays until these buckets are deleted: {}.",
+            names.join(", ")
+        );
+        Err(InvalidBucketState.because(message).into())
+    }
+}
+
+fn no_such_key(id: &str) -> S3Error {
+    KmsNotFound.because(format!(
+        "There is no key {id:.128}. See `holdfast encryption-key list`."
+    ))
 }

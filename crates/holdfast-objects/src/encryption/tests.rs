@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use holdfast_node::cluster::CLUSTER_KEYS;
 use holdfast_s3::error::ErrorCode::{self, KmsNotFound, ServiceUnavailable};
 
 use super::key_report::MasterKeyState::{FileChanged, Missing, Usable};
-use super::keyring::{CLUSTER_KEYS, EncryptionKeys};
+use super::keyring::EncryptionKeys;
 use crate::error::{BackendResult, OperationError};
 use crate::server::{MemoryNode, Server};
 

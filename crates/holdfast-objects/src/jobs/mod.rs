@@ -1,16 +1,19 @@
-//! Work that nodes do without a client: expiring objects, delivering events, and tracking lost objects.
+//! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, and moving
+//! tags and ACLs to their objects.
 //!
-//! `lifecycle.rs`, `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and `lost_objects.rs` implement
+//! `attribute_move.rs`, `lifecycle.rs`, `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and `lost_objects.rs` implement
 //! `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
 //! nodes that are up. While nodes disagree on who is up, two may do the same work. That repeats a deletion or an
 //! event, and loses nothing.
 
+mod attribute_move;
 mod delivery;
 mod event_conditions;
 mod event_lanes;
 mod lifecycle;
 mod lost_objects;
 mod runner;
+mod version_walk;
 
 use std::sync::Arc;
 
@@ -19,6 +22,7 @@ use tokio::task::JoinSet;
 use tracing::debug;
 
 use crate::backend::Backend;
+use attribute_move::{AttributeMove, watch_gateways};
 use delivery::EventDelivery;
 use lifecycle::Lifecycle;
 use lost_objects::{AuditAfterRemoval, MarkReview};
@@ -41,6 +45,12 @@ impl Jobs {
         if let Some(node) = node.running() {
             jobs.spawn(backend, AuditAfterRemoval::new(backend, node.layouts()));
             jobs.spawn(backend, Lifecycle::new(backend));
+            let attribute_move = AttributeMove {
+                backend: Arc::clone(backend),
+                message_life_ms: node.message_life_ms(),
+            };
+            jobs.spawn(backend, attribute_move);
+            jobs.runners.spawn(watch_gateways(Arc::clone(backend)));
         }
         jobs.spawn(backend, EventDelivery::new(backend));
         jobs.spawn(backend, MarkReview(Arc::clone(backend)));

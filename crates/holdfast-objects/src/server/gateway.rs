@@ -8,9 +8,11 @@ use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::{ClusterId, Position};
 use holdfast_core::types::place::{shard_of, shard_position};
+use holdfast_core::wire::VERSIONS_LEVEL;
 use holdfast_core::wire::request::{Location, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::gateway::RunningGateway;
+use holdfast_node::runtime::OlderMember;
 use tokio::sync::watch;
 
 use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server};
@@ -70,6 +72,15 @@ impl Server for GatewayServer {
             let _ = events_ended.wait_for(|events_ended| *events_ended).await;
         }));
         Box::pin(ended.filter_map(|()| async { None }))
+    }
+
+    fn members_without_versions(&self) -> Vec<OlderMember> {
+        let older = self.running.nodes_below(VERSIONS_LEVEL).into_iter();
+        let named = older.map(|address| OlderMember {
+            name: format!("the node at {address}"),
+            is_seen: true,
+        });
+        named.collect()
     }
 
     /// A gateway is ready if it reaches any node.

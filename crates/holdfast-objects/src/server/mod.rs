@@ -31,7 +31,7 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::peer::PeerStatus;
-use holdfast_node::runtime::RunningNode;
+use holdfast_node::runtime::{OlderMember, RunningNode};
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -52,6 +52,12 @@ pub trait Server: Send + Sync + 'static {
     fn node(&self) -> Option<&dyn NodeControl>;
     /// The members, as this server sees them.
     fn view(&self) -> ClusterView;
+    /// The members that keep the cluster from its first use of versions (rule V12). A gateway knows only those that it
+    /// is connected to.
+    fn members_without_versions(&self) -> Vec<OlderMember> {
+        Vec::new()
+    }
+
     /// Whether load balancers should send requests here.
     fn ready(&self) -> Result<(), NotReady>;
     /// The events that this server sees from now on. The stream ends when the server stops.

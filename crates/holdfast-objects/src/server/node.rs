@@ -19,7 +19,7 @@ use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::founding::RegisteredWith;
 use holdfast_node::peer::PeerStatus;
-use holdfast_node::runtime::RunningNode;
+use holdfast_node::runtime::{OlderMember, RunningNode};
 use holdfast_store::DiskGauge;
 
 use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream};
@@ -92,6 +92,10 @@ impl Server for NodeServer {
             load: node.load(),
             not_caught_up: node.not_caught_up(),
         }
+    }
+
+    fn members_without_versions(&self) -> Vec<OlderMember> {
+        self.running.members_without_versions()
     }
 
     /// Without a majority of the members a node still takes writes, but other nodes can do more.

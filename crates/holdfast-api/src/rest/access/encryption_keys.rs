@@ -49,6 +49,7 @@ pub(crate) async fn create(app: App, caller: By, Path(name): Path<NameInPath>) -
 /// Delete an encryption key
 ///
 /// The objects that it has encrypted can never be read again, also not by a new key of this name.
+/// It is refused while a bucket exists in which a version under this key was locked.
 #[utoipa::path(
     delete, path = "/v1/encryption-keys/{name}", operation_id = "delete_encryption_key", tag = "keys",
     params(NameInPath),

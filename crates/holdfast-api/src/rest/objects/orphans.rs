@@ -4,22 +4,25 @@ use axum::extract::{Path, State};
 use holdfast_client::types::objects::ObjectPage;
 use holdfast_client::types::repair::{OrphanCount, OrphanCounts, OrphanRemoved};
 use holdfast_client::types::status::{ProblemJson, Success};
+use holdfast_client::types::versions::VersionPageJson;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::admin::orphans::deleted_bucket;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::history::History;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::list::{ListOptions, page_of};
+use super::versions::{AfterVersion, page_of_history};
 use crate::json::{NodeNames, SortedJson};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, NoSuchObject, NotThisNode, ReadFaults, WriteFaults};
 use crate::rest::query::Query;
 use crate::rest::{App, By};
-use crate::validation::object::validate_key;
+use crate::validation::object::{key_range, validate_key};
 
 /// The deleted bucket in a path.
 #[derive(Deserialize, IntoParams)]
@@ -99,9 +102,34 @@ pub(crate) async fn list(
     page_of(&app.backend, &path.open(&app.backend, &caller)?, options).await
 }
 
+/// List the orphans of a deleted bucket with all their versions
+///
+/// Also shows delete markers, and the keys that they hide. All nodes must be up.
+#[utoipa::path(
+    get, path = "/v1/orphans/{id}/versions", operation_id = "list_orphaned_versions", tag = "buckets",
+    params(DeletedBucketPath, ListOptions, AfterVersion),
+    responses(
+        (status = 200, description = "A page of versions", body = VersionPageJson),
+        NoSuchObject, NotThisNode, ReadFaults,
+    )
+)]
+pub(crate) async fn list_versions(
+    State(app): App,
+    caller: By,
+    Path(path): Path<DeletedBucketPath>,
+    Query(options): Query<ListOptions>,
+    Query(after_version): Query<AfterVersion>,
+) -> ApiResult<SortedJson<VersionPageJson>> {
+    let deleted = path.open(&app.backend, &caller)?;
+    let keys = key_range(None, &options.prefix, &options.delimiter)?;
+    let history = History::of_orphans(&app.backend, &caller, deleted, keys);
+    page_of_history(&app.backend, &history, &options, after_version).await
+}
+
 /// Recover an orphan
 ///
-/// Moves it into a bucket, unless another object has its key there.
+/// Moves it into a bucket, unless another object has its key there. Versions and delete markers are copied from old
+/// to new, with their locks.
 #[utoipa::path(
     post, path = "/v1/orphans/{id}", operation_id = "recover_orphan", tag = "buckets",
     params(DeletedBucketPath, OrphanQuery, RecoveryQuery),
@@ -123,7 +151,7 @@ pub(crate) async fn recover(
     validate_key(&key)?;
     let into = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
     let recovered = app.backend.object(&deleted, &key).recover_orphan(&into).await;
-    let recovered_as = recovered.map_err(|error| match Problem::from(error) {
+    let outcome = recovered.map_err(|error| match Problem::from(error) {
         problem if problem.status == StatusCode::PRECONDITION_FAILED => Problem {
             message: format!("the bucket {bucket} has another object {key}"),
             what_to_do: "recover the orphan into another bucket, or discard it",
@@ -134,11 +162,14 @@ pub(crate) async fn recover(
     Ok(SortedJson(OrphanRemoved {
         status: Success::Success,
         key,
-        recovered_as,
+        recovered_as: outcome.recovered_as,
+        locked: outcome.locked,
     }))
 }
 
 /// Discard an orphan
+///
+/// Discards all its versions. Locked ones stay, and the answer is then 403 `locked`.
 #[utoipa::path(
     delete, path = "/v1/orphans/{id}", operation_id = "discard_orphan", tag = "buckets",
     params(DeletedBucketPath, OrphanQuery),
@@ -155,11 +186,20 @@ pub(crate) async fn discard(
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
     let deleted = path.open(&app.backend, &caller)?;
     validate_key(&key)?;
-    app.backend.object(&deleted, &key).discard_orphan().await?;
+    let locked = app.backend.object(&deleted, &key).discard_orphan().await?.locked;
+    if locked > 0 {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "locked",
+            format!("the orphan {key} keeps its locked versions ({locked}); the others were discarded"),
+            "discard it when the locks have ended; `holdfast bucket orphans` shows when",
+        ));
+    }
     Ok(SortedJson(OrphanRemoved {
         status: Success::Success,
         key,
         recovered_as: Vec::new(),
+        locked,
     }))
 }
 

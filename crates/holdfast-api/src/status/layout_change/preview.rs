@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::{ChangePreview, PlannedMove, PreviewedMember};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole, N_ALL, QuorumsInUse};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
+use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use holdfast_store::DiskBytes;
 use http::StatusCode;
 
@@ -13,7 +15,7 @@ use super::tolerance::{tolerance_text, tolerances};
 use super::{NamedBucket, largest_n, member_names, partition_counts, role_name, settings_text};
 use crate::problem::{ApiResult, Problem};
 use crate::status::health::MemberHealth;
-use crate::status::wording::{bytes_text, copies_text, counted, duration_text};
+use crate::status::wording::{bytes_text, copies_text, counted, duration_text, join_names};
 
 /// A machine may need this long to restart.
 const RESTART_MS: u64 = 600_000;
@@ -88,6 +90,7 @@ impl PlannedChange<'_> {
         preview.warnings = [
             of_buckets.concat(),
             self.removal_warnings(&preview),
+            Vec::from_iter(self.lock_warning()),
             self.warnings(&preview),
         ]
         .concat();
@@ -220,6 +223,24 @@ impl PlannedChange<'_> {
             ));
         }
         warnings
+    }
+
+    /// Names the buckets with object lock if the change may lose versions, or leaves them few copies (rule V8).
+    fn lock_warning(&self) -> Option<String> {
+        let locked = self
+            .buckets
+            .iter()
+            .filter(|(_, row)| row.versioning == Versioning::Locked);
+        let names: Vec<&str> = locked.map(|(name, _)| *name).collect();
+        let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(LOCKED_COPIES_MIN));
+        let risk = if self.change.gives_up || self.change.force.is_some() {
+            "Object lock does not hold against this change. Locked versions may be lost".to_owned()
+        } else if copies < copies_before {
+            format!("Locked versions will have only {}", copies_text(copies))
+        } else {
+            return None;
+        };
+        (!names.is_empty()).then(|| format!("{risk} in {}.", join_names(&names)))
     }
 
     fn warnings(&self, preview: &ChangePreview) -> Vec<String> {

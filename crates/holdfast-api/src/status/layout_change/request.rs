@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use holdfast_client::types::layout::{ChangeRequest, MemberReplacement, MemberUpdate};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, N_ALL};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::NodeId;
+use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
 use super::refusal::{explain_refusal, no_such_bucket, no_such_member};
@@ -169,6 +171,14 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
         return Err(Problem::bad_request(
             "a bucket has 1 to 254 copies",
             "3 copies serve with one node down, and 5 with two",
+        ));
+    }
+    if row.versioning == Versioning::Locked && to < LOCKED_COPIES_MIN {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "locked",
+            format!("the bucket {name} has object lock, so it keeps at least {LOCKED_COPIES_MIN} copies"),
+            "give a higher number",
         ));
     }
     let [old, new] = layout.n_of(row.copies());

@@ -10,6 +10,7 @@ use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, Layout
 use crate::types::objects::ObjectPage;
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
 use crate::types::ring::{ChordRoute, ChordTableJson};
+use crate::types::versions::VersionPageJson;
 use crate::uri::HfUri;
 
 impl RestClient {
@@ -86,6 +87,19 @@ impl RestClient {
     /// A page of the objects of a deleted bucket.
     pub async fn orphans(&self, bucket_id: &str, after: &str) -> Result<RestAnswer<ObjectPage>, Error> {
         self.ask(Call::new(Method::GET, &["orphans", bucket_id]).query(&[("after", after)]))
+            .await
+    }
+
+    /// A page of the versions and delete markers of a deleted bucket: the first one, or the one that follows `previous`.
+    pub async fn orphaned_versions(
+        &self,
+        bucket_id: &str,
+        previous: Option<&VersionPageJson>,
+    ) -> Result<RestAnswer<VersionPageJson>, Error> {
+        let mut query = Vec::new();
+        query.extend(previous.and_then(|page| Some(("after", page.next.as_deref()?))));
+        query.extend(previous.and_then(|page| Some(("after_version", page.next_version.as_deref()?))));
+        self.ask(Call::new(Method::GET, &["orphans", bucket_id, "versions"]).query(&query))
             .await
     }
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
-use holdfast_client::types::objects::ListedObjectJson;
+use holdfast_client::types::versions::{ListedVersionJson, VersionPageJson};
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
@@ -18,7 +18,7 @@ use crate::terminal::print::Printer;
 /// List, recover or discard objects whose bucket is deleted
 ///
 /// A node that is cut off may take an object while other nodes delete its bucket. Such an orphan is
-/// kept until you decide. All nodes must be up.
+/// kept until you decide, and a locked version until its lock ends. All nodes must be up.
 #[derive(Args, Debug)]
 pub struct OrphansArgs {
     /// Id of the deleted bucket, from the first column of the list. Without it, all are listed
@@ -43,16 +43,15 @@ pub async fn run(args: OrphansArgs, json: bool) -> Result<(), Failure> {
     };
     let (mut out, mut is_empty) = (Printer::new(json), true);
     for id in &ids {
-        for (
-            bucket,
-            ListedObjectJson {
-                key, size, modified, ..
-            },
-        ) in orphans_of(&rest, id).await?
-        {
+        for (bucket, orphan) in orphans_of(&rest, id).await? {
+            let (size, key) = (show_bytes(orphan.size), &orphan.key);
             out.line(
-                format!("{id}  {:>10}  {bucket}/{key}", show_bytes(size)),
-                || json!({ "id": id, "bucket": bucket, "key": key, "size": size, "modified": modified }),
+                format!("{id}  {size:>10}  {bucket}/{key}{}", version_text(&orphan)),
+                || {
+                    let mut fields = json!(orphan);
+                    (fields["id"], fields["bucket"]) = (json!(id), json!(bucket));
+                    fields
+                },
             )?;
             is_empty = false;
         }
@@ -88,12 +87,53 @@ async fn buckets_with_orphans(rest: &RestClient, args: &RestArgs) -> Result<BTre
     Ok(ids)
 }
 
-/// Each orphan comes with the name that its bucket had.
-async fn orphans_of(rest: &RestClient, id: &str) -> Result<Vec<(String, ListedObjectJson)>, Failure> {
+/// Empty for an object of a bucket without versioning.
+fn version_text(orphan: &ListedVersionJson) -> String {
+    let mut words = Vec::from_iter((orphan.version_id != "null").then(|| orphan.version_id.clone()));
+    words.extend(orphan.delete_marker.then(|| "delete marker".to_owned()));
+    words.extend(
+        orphan
+            .retention
+            .as_ref()
+            .map(|retention| format!("locked until {}", retention.until)),
+    );
+    words.extend((orphan.legal_hold == Some(true)).then(|| "legal hold".to_owned()));
+    words.iter().flat_map(|word| ["  ", word]).collect()
+}
+
+/// Each version comes with the name that its bucket had.
+async fn orphans_of(rest: &RestClient, id: &str) -> Result<Vec<(String, ListedVersionJson)>, Failure> {
+    let (mut orphans, mut previous) = (Vec::new(), None::<VersionPageJson>);
+    while previous.as_ref().is_none_or(|page| page.next.is_some()) {
+        let mut page = match rest.orphaned_versions(id, previous.as_ref()).await {
+            // Release 0.2.0 lacks the route.
+            Err(error) if error.has_code("no_such_resource") => return orphans_without_versions(rest, id).await,
+            page => page?.into_typed(),
+        };
+        orphans.extend(page.versions.drain(..).map(|version| (page.bucket.clone(), version)));
+        previous = Some(page);
+    }
+    Ok(orphans)
+}
+
+async fn orphans_without_versions(rest: &RestClient, id: &str) -> Result<Vec<(String, ListedVersionJson)>, Failure> {
     let (mut orphans, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
         let page = rest.orphans(id, &after).await?.into_typed();
-        orphans.extend(page.objects.into_iter().map(|object| (page.bucket.clone(), object)));
+        for object in page.objects {
+            let null = ListedVersionJson {
+                key: object.key,
+                version_id: "null".to_owned(),
+                latest: true,
+                delete_marker: false,
+                size: object.size,
+                etag: object.etag,
+                modified: object.modified,
+                retention: None,
+                legal_hold: None,
+            };
+            orphans.push((page.bucket.clone(), null));
+        }
         next = page.next;
     }
     Ok(orphans)
@@ -104,9 +144,11 @@ async fn remove(args: &OrphansArgs, id: &str, json: bool) -> Result<(), Failure>
     let into = args.recover_into.as_ref().map(HfUri::whole_bucket).transpose()?;
     let verb = if into.is_some() { "recovered" } else { "discarded" };
     let (rest, mut out) = (args.rest.client_without_timeout()?, Printer::for_changes(json));
-    let orphans = orphans_of(&rest, id).await?;
+    let mut orphans = orphans_of(&rest, id).await?;
+    // One request moves all versions of a key.
+    orphans.dedup_by(|(_, one), (_, other)| one.key == other.key);
     let (mut done, mut failed) = (0, None);
-    for (_, ListedObjectJson { key, .. }) in &orphans {
+    for (_, ListedVersionJson { key, .. }) in &orphans {
         let outcome = match into {
             Some(bucket) => rest.recover_orphan(id, key, bucket).await,
             None => rest.discard_orphan(id, key).await,
@@ -114,11 +156,16 @@ async fn remove(args: &OrphansArgs, id: &str, json: bool) -> Result<(), Failure>
         match outcome {
             Ok(answer) => {
                 done += 1;
-                out.line(format!("{verb} {key}"), || answer.into_json())?;
+                let kept = match answer.locked {
+                    0 => String::new(),
+                    1 => "; 1 locked version stays an orphan, too".to_owned(),
+                    count => format!("; {count} locked versions stay orphans, too"),
+                };
+                out.line(format!("{verb} {key}{kept}"), || answer.into_json())?;
             }
             Err(unanswered) if unanswered.code.is_none() => return Err(unanswered.into()),
             Err(refused) => {
-                let is_about_this_orphan = ["precondition_failed", "too_large", "damaged"]
+                let is_about_this_orphan = ["precondition_failed", "too_large", "damaged", "locked"]
                     .iter()
                     .any(|code| refused.has_code(code));
                 failed = Some(Failure::from(refused));

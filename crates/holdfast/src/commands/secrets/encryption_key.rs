@@ -24,6 +24,8 @@ pub enum EncryptionKeyCommand {
         rest: RestArgs,
     },
     /// Delete a key. Its objects can never be read again
+    ///
+    /// It is refused while a bucket exists in which a version under this key was locked.
     Delete {
         /// Name of the key
         name: String,

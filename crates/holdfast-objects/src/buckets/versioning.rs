@@ -1,0 +1,186 @@
+//! Enables and suspends versioning, and turns object lock on (rules V4, V8, V12).
+//!
+//! **Invariants.** Versioning never returns to off, and object lock never ends. Each change sets `changed_in`, so that
+//! homes refuse writes that began under the former settings.
+
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Conflict, Versioning};
+use holdfast_core::types::lock::{DefaultRetention, RetentionPeriod};
+use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::{CreateBucket, LOCKED_COPIES_MIN};
+use holdfast_node::runtime::OlderMember;
+use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
+use holdfast_s3::error::S3Error;
+use parking_lot::Mutex;
+use tracing::info;
+
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError};
+
+/// The longest default retention, as in AWS.
+const RETENTION_YEARS_MAX: u32 = 100;
+
+/// One atomic change of a bucket. What it does not name stays.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct VersioningChange {
+    /// `Some(false)` suspends versioning.
+    pub enabled: Option<bool>,
+    /// Turns object lock on. Versioning must be enabled, before or by this change.
+    pub locks: bool,
+    /// `Some(None)` removes the default retention.
+    pub default_retention: Option<Option<DefaultRetention>>,
+}
+
+/// Returns the bucket once the change holds on every node and gateway.
+pub async fn change_versioning(
+    backend: &Backend,
+    bucket: &Bucket,
+    change: VersioningChange,
+) -> BackendResult<Arc<Bucket>> {
+    let layout = backend.server.node().map(|node| node.layout());
+    let apply = |row: &Bucket| {
+        // A change of copies that is under way reaches the bucket's row only at its end.
+        let copies = layout
+            .as_ref()
+            .map_or([row.settings.n; 2], |layout| layout.n_of(row.settings.copies()));
+        change.apply(row, copies[0].min(copies[1]), unix_ms())
+    };
+    if !bucket.settings.versioning.has_versions() && apply(bucket)?.settings.versioning.has_versions() {
+        require_versions_level(backend)?;
+    }
+    let refusal = Mutex::new(None);
+    let edit = |row: &mut Bucket| *refusal.lock() = apply(row).map(|changed| *row = changed).err();
+    let stored = backend.client.change_bucket_everywhere(bucket, edit).await?;
+    if let Some(refusal) = refusal.into_inner() {
+        return Err(refusal);
+    }
+    if stored.versions.changed_in != bucket.versions.changed_in {
+        info!(
+            bucket = stored.name,
+            versioning = ?stored.settings.versioning,
+            default_retention = ?stored.versions.default_retention,
+            "the versioning of a bucket has changed"
+        );
+    }
+    Ok(stored)
+}
+
+impl VersioningChange {
+    /// The row after this change. `copies` is the fewest that the bucket has or is about to have.
+    fn apply(self, old: &Bucket, copies: u8, now_ms: u64) -> BackendResult<Bucket> {
+        let was_locked = old.settings.versioning == Versioning::Locked;
+        let mut versioning = match self.enabled {
+            Some(false) if was_locked => return Err(S3Error::versioning_is_locked().into()),
+            Some(false) => Versioning::Suspended,
+            Some(true) if !was_locked => Versioning::Enabled,
+            _ => old.settings.versioning,
+        };
+        if self.locks {
+            if !versioning.is_enabled() {
+                return Err(S3Error::lock_needs_versioning().into());
+            }
+            versioning = Versioning::Locked;
+        }
+        let default_retention = self.default_retention.unwrap_or(old.versions.default_retention);
+        let mut new = old.clone();
+        if (versioning, default_retention) == (old.settings.versioning, old.versions.default_retention) {
+            return Ok(new);
+        }
+        check_settings(versioning, default_retention, old.conflict, copies)?;
+        // The settings of a closed bucket keep their version, so homes could not tell old writes from new ones.
+        if old.state != BucketState::Live {
+            let (state, fault) = (StateChange::Unchanged, WriteFault::BucketDeleting);
+            return Err(WriteError { state, fault }.into());
+        }
+        (new.settings.versioning, new.versions.default_retention) = (versioning, default_retention);
+        new.versions.changed_in = old.settings.version + 1;
+        if new.versions.attributes == AttributeStore::Beside {
+            new.versions.attributes = AttributeStore::Moving { since_ms: now_ms };
+        }
+        Ok(new)
+    }
+}
+
+/// Refuses a new bucket whose versioning contradicts its other settings, or which the cluster cannot have yet.
+pub(super) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
+    let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
+    check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
+    if new.versioning.has_versions() {
+        require_versions_level(backend)?;
+    }
+    Ok(())
+}
+
+/// Refuses a repeated creation that asks for more protection than the bucket has. Its client would rely on it.
+pub(super) fn check_existing_bucket(bucket: &Bucket, new: &CreateBucket) -> BackendResult<()> {
+    let lacks = match new.versioning {
+        Versioning::Locked if bucket.settings.versioning != Versioning::Locked => "object lock",
+        Versioning::Enabled if !bucket.settings.versioning.is_enabled() => "versioning",
+        _ if new
+            .default_retention
+            .is_some_and(|new| Some(new) != bucket.versions.default_retention) =>
+        {
+            "this default retention"
+        }
+        _ => return Ok(()),
+    };
+    // Clients take `BucketAlreadyOwnedByYou` for success.
+    Err(wrong_state(format!(
+        "The bucket exists without {lacks}, and nothing was changed. Turn it on with `holdfast bucket set`."
+    )))
+}
+
+fn check_settings(
+    versioning: Versioning,
+    default_retention: Option<DefaultRetention>,
+    conflict: Conflict,
+    copies: u8,
+) -> BackendResult<()> {
+    if versioning.has_versions() && conflict == Conflict::Siblings {
+        return Err(wrong_state(
+            "A bucket that keeps siblings cannot have versioning. Use a bucket with conflict=newest.",
+        ));
+    }
+    if versioning == Versioning::Locked && copies < LOCKED_COPIES_MIN {
+        return Err(wrong_state(format!(
+            "Object lock needs at least {LOCKED_COPIES_MIN} copies, and the bucket has {copies}. See `holdfast cluster \
+             copies`."
+        )));
+    }
+    match default_retention.map(|retention| retention.period) {
+        None => Ok(()),
+        Some(_) if versioning != Versioning::Locked => Err(wrong_state(
+            "A default retention needs object lock. Turn that on first.",
+        )),
+        Some(RetentionPeriod::Days(days)) if (1..=365 * RETENTION_YEARS_MAX).contains(&days) => Ok(()),
+        Some(RetentionPeriod::Years(1..=RETENTION_YEARS_MAX)) => Ok(()),
+        Some(_) => Err(InvalidArgument
+            .because(format!(
+                "A default retention lasts from one day to {RETENTION_YEARS_MAX} years."
+            ))
+            .into()),
+    }
+}
+
+fn require_versions_level(backend: &Backend) -> BackendResult<()> {
+    let older = backend.server.members_without_versions();
+    if older.is_empty() {
+        return Ok(());
+    }
+    let describe = |OlderMember { name, is_seen }| {
+        if is_seen {
+            format!("{name} runs an older release")
+        } else {
+            format!("{name} is down, and its release is unknown")
+        }
+    };
+    let mut reasons: Vec<String> = older.into_iter().map(describe).collect();
+    reasons.sort();
+    Err(OperationError::OlderMembers(reasons.join("; ")))
+}
+
+fn wrong_state(message: impl Into<String>) -> OperationError {
+    InvalidBucketState.because(message.into()).into()
+}
