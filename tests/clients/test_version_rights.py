@@ -47,7 +47,7 @@ class Site:
 
     def bucket(self, versioning="Enabled", *flags):
         name = f"b{uuid.uuid4().hex}"
-        self.holdfast("bucket", "create", name, *flags)
+        self.holdfast("mb", f"hf://{name}", *flags)
         if versioning:
             set_versioning(self.root, name, "Enabled" if versioning == "Locked" else versioning)
         if versioning == "Locked":
@@ -63,7 +63,7 @@ class Site:
     def allowed(self, bucket, *statements):
         file = self.directory / f"{uuid.uuid4().hex}.json"
         file.write_text(policy(bucket, *statements))
-        return self.key("--policy", file)
+        return self.key(file.stem, "--policy", file)
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +131,9 @@ def retained(mode="GOVERNANCE", days=1):
 def upload(s3, bucket, bodies, **more):
     """Returns the arguments of the completion."""
     named = {"Bucket": bucket, "Key": "k", "UploadId": s3.create_multipart_upload(Bucket=bucket, Key="k", **more)["UploadId"]}
-    parts = [{"PartNumber": n, "ETag": s3.upload_part(**named, PartNumber=n, Body=body)["ETag"]} for n, body in enumerate(bodies, 1)]
+    sent = [s3.upload_part(**named, PartNumber=n, Body=body) for n, body in enumerate(bodies, 1)]
+    kept = ["ETag", "ChecksumCRC32"] if "ChecksumAlgorithm" in more else ["ETag"]
+    parts = [{"PartNumber": n, **{name: part[name] for name in kept}} for n, part in enumerate(sent, 1)]
     return {**named, "MultipartUpload": {"Parts": parts}}
 
 
@@ -196,13 +198,19 @@ def test_each_version_has_its_acl_and_no_acl_allows_a_removal(site):
     own = put(bob, bucket, key="own")
     assert bob.delete_object(Bucket=bucket, Key="own")["DeleteMarker"]
     assert refusal(bob.delete_object, **own) == DENIED and own["VersionId"] in ids(bob, bucket)
+    set_versioning(alice, bucket, "Suspended")
+    null = put(alice, bucket, key="hidden")
+    set_versioning(alice, bucket, "Enabled")
+    alice.delete_object(Bucket=bucket, Key="hidden")
+    set_versioning(alice, bucket, "Suspended")
+    assert refusal(bob.put_object, Bucket=bucket, Key="hidden") == DENIED and read(alice, **null) == b"one"
 
 
 def test_a_stranger_never_removes_a_version(site):
     bucket = site.bucket()
     old = put(site.root, bucket)
     site.root.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, statement("Allow", "GetObjectVersion", "DeleteObject*", Principal="*")))
-    site.holdfast("bucket", "set", bucket, "--unsigned-writes", "on")
+    site.holdfast("bucket", "set", bucket, "--unsigned-writes", "on", "--yes")
     url, version = f"{site.cluster.s3_endpoints[0]}/{bucket}/k", {"versionId": old["VersionId"]}
     assert requests.delete(url, timeout=30).status_code == 204
     assert requests.delete(url, params=version, timeout=30).status_code == 403
@@ -346,7 +354,7 @@ def test_the_key_of_a_locked_version_cannot_be_deleted(site, how):
     assert read(site.other, Bucket=bucket, Key="k") == b"one"
 
 
-@pytest.mark.parametrize("flags", [(), ("--strict",)], ids=["plain", "strict"])
+@pytest.mark.parametrize("flags", [(), ("--mode=strict",)], ids=["plain", "strict"])
 @pytest.mark.parametrize("door", ["root", "gateway"])
 def test_the_life_of_versions(site, door, flags):
     s3, bucket = getattr(site, door), site.bucket("Locked", *flags)
@@ -403,20 +411,23 @@ def test_an_upload_gets_the_default_retention_of_its_completion(site):
     assert site.root.get_object_retention(Bucket=bucket, Key="k", VersionId=version)["Retention"]["Mode"] == "COMPLIANCE"
 
 
+@pytest.mark.parametrize("encryption", ["AES256", "aws:kms"])
 @pytest.mark.parametrize("sizes", [[], [5 * MIB, 9]], ids=["whole", "parts"])
-def test_a_restored_version_keeps_metadata_tags_and_encryption(site, sizes):
+def test_a_restored_version_keeps_metadata_tags_and_encryption(site, sizes, encryption):
     bucket, bodies = site.bucket(), [random.Random(size).randbytes(size) for size in sizes]
-    stored = {"Metadata": {"a": "b"}, "ContentType": "text/plain", "ServerSideEncryption": "AES256"}
+    stored = {"Metadata": {"a": "b"}, "ContentType": "text/plain", "ServerSideEncryption": encryption}
     if sizes:
-        site.root.complete_multipart_upload(**upload(site.root, bucket, bodies, **stored))
+        site.root.complete_multipart_upload(**upload(site.root, bucket, bodies, **stored, ChecksumAlgorithm="CRC32"))
     else:
         put(site.root, bucket, **stored)
-    old = site.root.head_object(Bucket=bucket, Key="k")
+    old = site.root.head_object(Bucket=bucket, Key="k", ChecksumMode="ENABLED")
     site.root.put_object_tagging(Bucket=bucket, Key="k", Tagging=TAGS)
     site.root.delete_object(Bucket=bucket, Key="k")
     site.rest("POST", f"{bucket}/restore/k?version_id={old['VersionId']}").raise_for_status()
-    new = site.other.get_object(Bucket=bucket, Key="k")
-    assert {name: new[name] for name in stored} == stored and new["ETag"] == old["ETag"]
+    new = site.other.get_object(Bucket=bucket, Key="k", ChecksumMode="ENABLED")
+    assert {name: new[name] for name in stored} == stored and new["ChecksumCRC32"] == old["ChecksumCRC32"]
+    # Under a named key, the ETags of parts depend on their upload.
+    assert new["ETag"] == old["ETag"] or (sizes and encryption == "aws:kms")
     assert new["Body"].read() == (b"".join(bodies) or b"one")
     assert site.other.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == TAGS["TagSet"]
     assert ids(site.root, bucket) == [new["VersionId"], old["VersionId"]]
