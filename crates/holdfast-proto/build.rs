@@ -7,10 +7,11 @@ use std::path::PathBuf;
 
 use prost::Message;
 
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
     "proto/holdfast/v1/nodes.proto",
     "proto/holdfast/v1/buckets.proto",
     "proto/holdfast/v1/objects.proto",
+    "proto/holdfast/v1/versions.proto",
     "proto/holdfast/v1/cluster.proto",
 ];
 

@@ -38,6 +38,7 @@ def call(op: str, **given: Any) -> Any:
     if "position" not in given:
         given = {name: "probed" for name in ("bucket", "key") if (op, name) in probe.documented} | given
     probe.sent |= {(op, name) for name in given}
+    probe.sent |= {(op, name) for message in given.values() if isinstance(message, dict) for name in message}
     service, method = op.split(".")
     try:
         if method == "Put":
@@ -55,17 +56,36 @@ def read(**given: Any) -> bytes:
 call("Buckets.Create", name="probed", r=1, w=1)
 for listed in ("probed", "list/a", "list/b/c"):
     call("Objects.Put", key=listed)
+call("Buckets.Create", name="locks")
+call("Versions.SetSettings", bucket="locks", object_lock=True)
+for listed in ("list/a", "list/b/c"):
+    call("Objects.Put", bucket="locks", key=listed)
+LONG_AGO, FAR_AHEAD = {"seconds": 1}, {"seconds": 2**35}
+# The fields without which a method fails.
+NEEDS: dict[str, dict[str, Any]] = {
+    "Versions.SetSettings": {"keep_versions_days": 0},
+    "Versions.Restore": {"version_id": "null"},
+    "Versions.PlanRewind": {"to": LONG_AGO},
+    "Versions.SetLock": {"legal_hold": False},
+}
+
+
+def new_version() -> dict[str, str]:
+    put = call("Objects.Put", bucket="locks", key=fresh())
+    return {"bucket": "locks", "key": put.key, "version_id": put.version_id}
 
 
 @probe("*", "bucket")
 def _(op: str, name: str) -> None:
-    assert call(op, bucket=fresh()) == "no_such_bucket"
+    assert call(op, bucket=fresh(), **NEEDS.get(op, {})) == "no_such_bucket"
 
 
 @probe("*", "key")
 def _(op: str, name: str) -> None:
-    key = call("Objects.Put", key=fresh()).key
-    assert key in str(call(op, key=key))
+    version = new_version()
+    given = NEEDS.get(op, {}) | (version if op == "Versions.Restore" else {"bucket": "locks", "key": version["key"]})
+    answer = str(call(op, **given))
+    assert version["key"] in answer or version["version_id"] in answer
 
 
 @probe("Buckets.Create", "name n r w conflict sloppy mode")
@@ -142,6 +162,79 @@ def _(op: str, name: str) -> None:
 @probe("Cluster.Lookup", "position")
 def _(op: str, name: str) -> None:
     assert call(op, position="8" * 16).position == "8" * 16
+
+
+@probe("*", "version_id")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    call("Objects.Put", bucket="locks", key=old["key"], data=b"newer")
+    answer = call(op, **NEEDS.get(op, {}) | old)
+    assert read(bucket="locks", key=old["key"]) == b"12345" if op == "Versions.Restore" else old[name] in str(answer)
+    assert call(op, **NEEDS.get(op, {}) | old | {name: "no id"}) == "bad_request"
+
+
+@probe("Versions.Restore", "request_id")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    first, retry, other = (call(op, **old, request_id=request).version_id for request in "aab")
+    assert first == retry != other
+
+
+@probe("Versions.List Versions.PlanRewind", "only_key prefix delimiter after limit")
+def _(op: str, name: str) -> None:
+    value, key = {"only_key": ("list/b/c", "list/b/c"), "prefix": ("list/b", "list/b/c"), "delimiter": ("/", "list/a"),
+                  "after": ("list/a", "list/b/c"), "limit": (1, "list/a")}[name]
+    page = call(op, **NEEDS.get(op, {}) | {"bucket": "locks", "prefix": "" if name == "only_key" else "list/", name: value})
+    assert [one.key for one in (page.versions if op == "Versions.List" else page.changes)] == [key]
+
+
+@probe("Versions.List", "after_version")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    call("Objects.Delete", bucket="locks", key=old["key"])
+    first = call(op, bucket="locks", only_key=old["key"], limit=1)
+    [rest] = call(op, bucket="locks", only_key=old["key"], after=first.next, after_version=first.next_version).versions
+    assert first.versions[0].delete_marker and rest.version_id == old["version_id"]
+    assert call("Versions.Undelete", bucket="locks", key=old["key"]).markers_removed == 1
+
+
+@probe("Objects.List Versions.PlanRewind", "at to")
+def _(op: str, name: str) -> None:
+    answers = [call(op, bucket="locks", prefix="list/", **{name: time}) for time in (LONG_AGO, FAR_AHEAD)]
+    assert ["list/a" in str(answer) for answer in answers] == [name == "to", name == "at"]
+    assert call(op, bucket="locks", **{name: {"seconds": -1}}) == "bad_request"
+
+
+@probe("Objects.Delete Versions.SetLock", "bypass_governance mode until remove_retention")
+def _(op: str, name: str) -> None:
+    version = new_version()
+    retention = call("Versions.SetLock", **version, retention={"mode": 1, "until": FAR_AHEAD}).retention
+    assert (retention.mode, retention.until.seconds) == (1, FAR_AHEAD["seconds"])
+    weaker = version | ({"remove_retention": True} if op == "Versions.SetLock" else {})
+    assert call(op, **weaker) == "locked" and call(op, **weaker, bypass_governance=True).version_id
+
+
+@probe("Versions.SetLock", "legal_hold confirm_compliance")
+def _(op: str, name: str) -> None:
+    version, strict = new_version(), {"mode": 2, "until": FAR_AHEAD}
+    assert call(op, **version, legal_hold=True).legal_hold
+    assert call(op, **version, retention=strict) == "would_be_irreversible"
+    assert call(op, **version, retention=strict, confirm_compliance=True) == call("Versions.GetLock", **version)
+
+
+@probe("Versions.SetSettings", "versioning object_lock mode days years remove_default_retention keep_versions_days confirm_compliance")
+def _(op: str, name: str) -> None:
+    bucket = call("Buckets.Create", name=fresh()).bucket.name
+    strict = {"default_retention": {"mode": 2, "years" if name == "years" else "days": 3}}
+    given, shown = {
+        "versioning": ({name: 3}, "SUSPENDED"),
+        "object_lock": ({name: True}, "object_lock: true"),
+        "keep_versions_days": ({name: 7}, f"{name}: 7"),
+    }.get(name, (strict | {"confirm_compliance": True}, "years: 3" if name == "years" else "COMPLIANCE"))
+    assert call(op, bucket=bucket, **strict) == "would_be_irreversible"
+    assert shown in str(call(op, bucket=bucket, **given)) and shown in str(call("Versions.GetSettings", bucket=bucket))
+    if name == "remove_default_retention":
+        assert shown not in str(call(op, bucket=bucket, remove_default_retention=True))
 
 
 probe.check_complete()

@@ -61,11 +61,20 @@ include-operation-id = [
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
-# Conditions may fail, and ranges lie beyond the end: that is what they are for.
+# Nor that a key excludes a prefix, that a bucket has versions or locks, and which changes of them exclude each other.
+[[operations]]
+include-operation-id = [
+    "list_objects", "list_versions", "plan_rewind", "change_bucket_versioning", "version_lock", "change_version_lock",
+    "key_info", "chunks", "share_object", "plan_read", "restore_version",
+]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400", "412"]
+
+# Conditions may fail, and ranges lie beyond the end: that is what they are for. A bucket without versions refuses their ids.
 [[operations]]
 include-operation-id = ["read_object", "look_at_object"]
 [operations.checks.positive_data_acceptance]
-expected-statuses = [{usual}, "412", "416"]
+expected-statuses = [{usual}, "400", "412", "416"]
 """.format(usual='"2xx", "3xx", "401", "403", "404", "409"')
 
 # Events never end, so no answer can be held to a schema; the checks below read some. `object_level_authorization` is about

@@ -26,6 +26,8 @@ DOCUMENT: Json = HTTP.get(f"{REST_ENDPOINTS[0]}/v1/openapi.json").json()
 ROUTES = {route["operationId"]: (method, path, route) for path, item in DOCUMENT["paths"].items() for method, route in item.items()}
 BODY, CRC = b"123456789", "rosUhgp5mIg="
 PUTS, READS, UPLOAD = "put_object post_object post_form", "read_object look_at_object", "begin_or_complete_upload"
+VERSION_LISTINGS = ["list_objects", "list_versions", "plan_rewind"]
+LONG_AGO, FAR_AHEAD = "2001-01-01T00:00:00Z", "2999-01-01T00:00:00.000Z"
 ORPHANED = make_orphans("orphaned", dict.fromkeys(("list/a", "list/b/c", "recover_orphan", "discard_orphan"), BODY))
 
 
@@ -53,7 +55,8 @@ def call(op: str, given: Json | None = None, body: bytes = BODY, **more: Any) ->
     """Puts each input where the document wants it. One that the operation does not have goes into the query."""
     method, path, route = ROUTES[op]
     places = inputs_of(op)
-    given = {name: "probed" for name in ("bucket", "key") if name in places} | (given or {}) | more
+    named = ("bucket",) if op in VERSION_LISTINGS else ("bucket", "key")
+    given = {name: "probed" for name in named if name in places} | (given or {}) | more
     headers = {"Authorization": given.pop("grant", f"Bearer {ADMIN_TOKEN}")}
     at: dict[str, Json] = {"path": {}, "query": {}, "header": headers, "body": {}}
     files = {"file": (given.pop("key", "probed"), body)} if op == "post_form" else None
@@ -77,6 +80,12 @@ def upload() -> Json:
     return {"key": key, "upload": ok(UPLOAD, key=key)["upload"]}
 
 
+def new_version(key: str | None = None, body: bytes = BODY) -> Json:
+    """A new version in the bucket with object lock, by default of a new key."""
+    put = ok("put_object", bucket="locks", key=key or fresh(), body=body)
+    return {name: put[name] for name in ("bucket", "key", "version_id")}
+
+
 def needs(op: str) -> Json:
     """The inputs without which an operation fails."""
     if op == "write_part":
@@ -91,6 +100,13 @@ def needs(op: str) -> Json:
         return {".object_ownership": "ObjectWriter"}
     if op == "replace_bucket_policy":
         return {".policy": POLICY}
+    if op == "change_bucket_versioning":
+        return {".keep_versions_days": 0}
+    if op == "plan_rewind":
+        return {"bucket": "locks", "to": LONG_AGO}
+    if op in ("undelete_object", "restore_version", "version_lock", "change_version_lock"):
+        version = {name: value for name, value in new_version().items() if name != "version_id" or op == "restore_version"}
+        return version | ({".legal_hold": False} if op == "change_version_lock" else {})
     if "kind" in inputs_of(op):
         return {"kind": "website"}
     if "orphan" in op and "id" in inputs_of(op):
@@ -106,6 +122,10 @@ ok("create_bucket", r=1, w=1)
 ok("put_object", key="large", body=BODY * MIB)
 for listed in ("probed", "list/a", "list/b/c"):
     ok("put_object", key=listed)
+ok("create_bucket", bucket="locks")
+ok("change_bucket_versioning", {".object_lock": True}, bucket="locks")
+for listed in ("list/a", "list/b/c"):
+    new_version(listed)
 
 
 @probe("*", "bucket")
@@ -116,7 +136,7 @@ def _(op: str, name: str) -> None:
     assert op == "look_at_object" or bucket in response.text
 
 
-@probe("*", "key")
+@probe(" ".join(ROUTES.keys() - VERSION_LISTINGS), "key")
 def _(op: str, name: str) -> None:
     """The response names the new key, or finds nothing under it."""
     given, key = needs(op), fresh()
@@ -332,9 +352,18 @@ def _(op: str, name: str) -> None:
     ok(op, given | {name: right})
 
 
-@probe("list_orphans recover_orphan discard_orphan", "id")
+@probe("list_orphaned_versions", "prefix delimiter after limit after_version")
 def _(op: str, name: str) -> None:
-    given = {} if op == "list_orphans" else {"key": op}
+    if name == "after_version":
+        assert [call(op, needs(op) | {"after": "list/a", name: version}).status_code for version in ("null", "no id")] == [200, 400]
+        return
+    value, key = {"prefix": ("list/b", "list/b/c"), "delimiter": ("/", "list/a"), "after": ("list/a", "list/b/c"), "limit": (1, "list/a")}[name]
+    assert [one["key"] for one in ok(op, needs(op) | {"prefix": "list/", name: value})["versions"]] == [key]
+
+
+@probe("list_orphans list_orphaned_versions recover_orphan discard_orphan", "id")
+def _(op: str, name: str) -> None:
+    given = {} if op.startswith("list") else {"key": op}
     assert [call(op, given, id=bucket).status_code for bucket in (ok("bucket_info")["id"], ORPHANED)] == [404, 200]
 
 
@@ -542,6 +571,96 @@ def _(op: str, name: str) -> None:
 @probe("user_info", "name")
 def _(op: str, name: str) -> None:
     assert [call(op, name=one).status_code for one in ("alice", "none")] == [200, 404]
+
+
+@probe("list_versions plan_rewind", "key prefix delimiter after limit")
+def _(op: str, name: str) -> None:
+    value, key = {"key": ("list/b/c", "list/b/c"), "prefix": ("list/b", "list/b/c"), "delimiter": ("/", "list/a"),
+                  "after": ("list/a", "list/b/c"), "limit": (1, "list/a")}[name]
+    page = ok(op, needs(op) | {"bucket": "locks", "prefix": None if name == "key" else "list/", name: value})
+    assert [one["key"] for one in page["versions" if op == "list_versions" else "changes"]] == [key]
+
+
+@probe("list_objects plan_rewind", "at to")
+@probe("list_objects", "key")
+def _(op: str, name: str) -> None:
+    when, listed = ("at", "objects") if op == "list_objects" else ("to", "changes")
+    counts = [len(ok(op, {when: time}, bucket="locks", key="list/a")[listed]) for time in (LONG_AGO, FAR_AHEAD)]
+    assert counts == ([0, 1] if op == "list_objects" else [1, 0])
+    assert [call(op, {when: time}, bucket="locks", key="list/a").status_code for time in (None, "yesterday")] == [400, 400]
+
+
+@probe("list_versions", "after_version")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    new_version(old["key"])
+    first = ok(op, bucket="locks", key=old["key"], limit=1)
+    [rest] = ok(op, bucket="locks", key=old["key"], after=first["next"], after_version=first["next_version"])["versions"]
+    assert rest["version_id"] == old["version_id"] and not rest["latest"]
+
+
+@probe("*", "version_id")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    new_version(old["key"], b"newer")
+    response = call(op, old | ({".legal_hold": True} if op == "change_version_lock" else {}))
+    if op in ("restore_version", "chunks"):
+        assert response.json().get("etag") == md5(BODY) or response.json()["size"] == len(BODY)
+    else:
+        assert response.ok and old[name] in response.headers.get("Holdfast-Version-Id", response.text)
+    assert call(op, needs(op) | old | {name: "no id"}).status_code == 400
+
+
+@probe("restore_version", "If-Match If-None-Match Holdfast-Request-Id")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    if name == "Holdfast-Request-Id":
+        first, retry, other = (ok(op, old | {name: request})["version_id"] for request in "aab")
+        assert first == retry != other
+    else:
+        wrong, right = ("other", md5(BODY)) if name == "If-Match" else ("*", "other")
+        assert [call(op, old | {name: value}).status_code for value in (wrong, right)] == [412, 201]
+
+
+@probe("delete_object change_version_lock", "bypass_governance .retention .mode .until .remove_retention")
+def _(op: str, name: str) -> None:
+    version, retention = new_version(), {"mode": "governance", "until": FAR_AHEAD}
+    assert ok("change_version_lock", version | {".retention": retention})["retention"] == retention
+    weaker = version | ({".remove_retention": True} if op == "change_version_lock" else {})
+    assert call(op, weaker).json()["error"] == "locked"
+    assert "retention" not in ok(op, weaker, bypass_governance="true")
+
+
+@probe("change_version_lock", ".legal_hold .confirm_compliance")
+def _(op: str, name: str) -> None:
+    version = new_version()
+    assert ok(op, version | {".legal_hold": True})["legal_hold"] and ok("version_lock", version)["legal_hold"]
+    strict = version | {".retention": {"mode": "compliance", "until": FAR_AHEAD}}
+    assert [call(op, strict | {".confirm_compliance": is_meant}).status_code for is_meant in (False, True)] == [409, 200]
+
+
+# For each field: a change with it, and what the answer then has. They are probed in the order of their names.
+VERSIONING: dict[str, tuple[Json, Json]] = {
+    **dict.fromkeys((".confirm_compliance", ".default_retention", ".mode", ".years"), (
+        {".default_retention": {"mode": "compliance", "years": 2}, ".confirm_compliance": True},
+        {"default_retention": {"mode": "compliance", "years": 2}},
+    )),
+    ".days": ({".default_retention": {"mode": "governance", "days": 3}}, {"default_retention": {"mode": "governance", "days": 3}}),
+    ".keep_versions_days": ({".keep_versions_days": 7}, {"keep_versions_days": 7}),
+    ".object_lock": ({".object_lock": True, "bucket": ok("create_bucket", bucket=fresh())["name"]}, {"object_lock": True}),
+    ".remove_default_retention": ({".remove_default_retention": True}, {"default_retention": None}),
+    ".versioning": ({".versioning": "suspended", "bucket": ok("create_bucket", bucket=fresh())["name"]}, {"versioning": "suspended"}),
+}
+ok("create_bucket", bucket="settings")
+
+
+@probe("change_bucket_versioning", " ".join(VERSIONING))
+def _(op: str, name: str) -> None:
+    given, shown = VERSIONING[name]
+    given = {"bucket": "settings"} | given
+    assert name != ".confirm_compliance" or call(op, given | {name: False}).json()["error"] == "would_be_irreversible"
+    answer = ok(op, given)
+    assert {field: answer.get(field) for field in shown} == shown and answer == ok("bucket_versioning", bucket=given["bucket"])
 
 
 probe.check_complete()

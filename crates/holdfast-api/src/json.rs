@@ -95,7 +95,7 @@ pub(crate) fn version(sibling: &record::Sibling) -> SiblingJson {
         kind: if content.is_deletion() { DELETED } else { VALUE }.into(),
         size: content.size,
         etag: content.etag.clone(),
-        modified: time(sibling.dot.tick.millis()),
+        modified: time(sibling.modified_ms()),
         headers: holdfast_s3::model::object_headers::shown(&content.headers),
     }
 }

@@ -7,6 +7,7 @@
 mod json;
 mod problem;
 mod validation;
+mod versioning;
 
 // Layer: settings, TLS, request bodies, fair shares and the access log.
 pub mod http;

@@ -180,6 +180,18 @@ impl Problem {
                 "read the object again, and use a new request id for the next write",
             ),
             WriteFault::Unmet(Unmet::NoObject) => not_found("no_such_object", "the object does not exist", "create it"),
+            WriteFault::Unmet(Unmet::Locked) => Self::new(
+                StatusCode::FORBIDDEN,
+                "locked",
+                "a retention or a legal hold protects this version",
+                "see them with `holdfast lock`; lift a hold, wait for the retention to end, or bypass it if its mode is \
+                 governance",
+            ),
+            WriteFault::SettingsChanged => unavailable(
+                "settings_changed",
+                "the bucket's versioning or object lock has just changed",
+                TRY_AGAIN,
+            ),
             WriteFault::Contended => conflict("contended", "other writes of this key came first", TRY_AGAIN),
             WriteFault::NeedsUpgrade => unavailable(
                 "needs_upgrade",
@@ -246,8 +258,8 @@ impl Problem {
             DeleteBucketFault::NotEmpty => Self::new(
                 StatusCode::CONFLICT,
                 "bucket_not_empty",
-                "the bucket contains objects or open uploads",
-                "delete its objects and abort its uploads, then try again",
+                "the bucket contains objects, versions or open uploads",
+                "delete its objects, remove their versions and abort its uploads, then try again",
             ),
             DeleteBucketFault::Read(fault) => Self::read_failed(fault),
             DeleteBucketFault::Write(error) => Self::write_failed(error),
@@ -283,6 +295,19 @@ impl From<OperationError> for Problem {
             E::Invalid(error) => return error.into(),
             E::NoSuchBucket(name) => return Self::no_such_bucket(&name),
             E::NoSuchKey(key) => return Self::no_such_object(&key),
+            E::DeleteMarker {
+                key, is_named: false, ..
+            } => {
+                return Self {
+                    what_to_do: "it was deleted; `holdfast undelete` brings it back",
+                    ..Self::no_such_object(&key)
+                };
+            }
+            E::NoSuchVersion { .. } | E::DeleteMarker { .. } => (
+                StatusCode::NOT_FOUND,
+                "no_such_version",
+                "list the versions of the object, for example with `holdfast history`",
+            ),
             E::Denied(_) => (
                 StatusCode::FORBIDDEN,
                 "denied",
@@ -294,6 +319,11 @@ impl From<OperationError> for Problem {
                 StatusCode::CONFLICT,
                 "bucket_not_strict",
                 "choose another name, or delete that bucket first",
+            ),
+            E::OlderMembers(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "needs_upgrade",
+                "upgrade and start all nodes, then try again",
             ),
             E::BucketTaken(_) => (StatusCode::CONFLICT, "bucket_taken", "choose another name"),
             E::WrongLength => (StatusCode::BAD_REQUEST, "bad_request", SEND_AGAIN),
@@ -343,6 +373,12 @@ impl From<S3Error> for Problem {
                 "quota_exceeded",
                 message,
                 "see `holdfast bucket info BUCKET`, `holdfast bucket set BUCKET` and `holdfast user list`",
+            ),
+            ErrorCode::InvalidBucketState => Self::new(
+                StatusCode::CONFLICT,
+                "invalid_bucket_state",
+                message,
+                "see the bucket's settings with `holdfast bucket info BUCKET`",
             ),
             ErrorCode::TooManyBuckets => {
                 Self::new(code.status(), "too_many_buckets", message, "see `holdfast user list`")

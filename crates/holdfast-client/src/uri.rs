@@ -16,6 +16,8 @@ pub struct HfUri {
     pub bucket: String,
     /// Everything after the bucket's slash. Empty for the bucket itself.
     pub key: String,
+    /// The version to read or to remove. `None`: the current one. It is not part of the text form.
+    pub version: Option<String>,
 }
 
 /// A text that names no bucket or object.
@@ -49,7 +51,13 @@ impl HfUri {
         Self {
             bucket: bucket.into(),
             key: key.into(),
+            version: None,
         }
+    }
+
+    #[must_use]
+    pub fn with_version(self, version: Option<String>) -> Self {
+        Self { version, ..self }
     }
 
     /// The key, if this names an object.
@@ -75,10 +83,7 @@ impl HfUri {
     }
 
     pub fn with_key(&self, key: impl Into<String>) -> Self {
-        Self {
-            bucket: self.bucket.clone(),
-            key: key.into(),
-        }
+        Self::new(self.bucket.clone(), key)
     }
 }
 
@@ -120,10 +125,7 @@ impl FromStr for HfUri {
         if bucket.is_empty() {
             return Err(UriError::NoBucket(text.to_owned()));
         }
-        Ok(Self {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-        })
+        Ok(Self::new(bucket, key))
     }
 }
 
@@ -132,10 +134,7 @@ mod tests {
     use super::*;
 
     fn remote(bucket: &str, key: &str) -> HfUri {
-        HfUri {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-        }
+        HfUri::new(bucket, key)
     }
 
     #[test]

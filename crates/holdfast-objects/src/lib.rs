@@ -47,6 +47,9 @@ pub mod quotas;
 // Layer: put, get, list, copy, delete and multipart uploads.
 pub mod operations;
 
+// Layer: the past of versioned buckets.
+pub mod history;
+
 // Layer: what operators ask for, and what nodes do unasked.
 pub mod admin;
 pub mod jobs;

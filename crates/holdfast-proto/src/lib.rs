@@ -34,6 +34,6 @@ mod tests {
             .flat_map(|file| &file.service)
             .map(|service| service.name())
             .collect();
-        assert_eq!(services, ["Buckets", "Objects", "Cluster"]);
+        assert_eq!(services, ["Buckets", "Objects", "Versions", "Cluster"]);
     }
 }

@@ -25,6 +25,10 @@ use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::sync::{self, SyncArgs};
 use crate::commands::secrets::encryption_key::{self, EncryptionKeyCommand};
 use crate::commands::secrets::{self, SecretCommand};
+use crate::commands::versions::history::{self, HistoryArgs};
+use crate::commands::versions::lock::{self, LockArgs};
+use crate::commands::versions::rewind::{self, RewindArgs};
+use crate::commands::versions::undelete::{self, UndeleteArgs};
 use crate::config::ServerArgs;
 use crate::dev::DevArgs;
 use crate::failure::Failure;
@@ -84,6 +88,10 @@ pub enum CliCommand {
     Stat(StatArgs),
     Share(ShareArgs),
     Rm(RmArgs),
+    History(HistoryArgs),
+    Undelete(UndeleteArgs),
+    Rewind(RewindArgs),
+    Lock(LockArgs),
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
@@ -105,7 +113,7 @@ pub enum CliCommand {
     /// Manage the webhooks that receive the events of buckets
     #[command(subcommand)]
     Webhook(WebhookCommand),
-    /// Show or change a bucket: expiry, quota, encryption, policy, website
+    /// Show or change a bucket: versions, lock, expiry, quota, encryption, policy, website
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Show the state of the cluster, and change its members
@@ -151,6 +159,10 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Stat(args) => show::stat(args, json).await,
         CliCommand::Share(args) => share::run(args, json).await,
         CliCommand::Rm(args) => remove::run(args, json).await,
+        CliCommand::History(args) => history::run(args, json).await,
+        CliCommand::Undelete(args) => undelete::run(args, json).await,
+        CliCommand::Rewind(args) => rewind::run(args, json).await,
+        CliCommand::Lock(args) => lock::run(args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secrets::run(command, json).await,
         CliCommand::User(command) => user::run(command, json).await,

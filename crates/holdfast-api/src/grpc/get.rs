@@ -20,7 +20,7 @@ use tonic::Status;
 use super::status::{insert, status_of};
 use super::{copies, messages};
 use crate::problem::{ApiResult, Problem};
-use crate::validation::object::{sibling_of, validate_key};
+use crate::validation::object::{sibling_of, validate_key, version_of};
 
 /// Most bytes in one message. Larger messages only take more memory, and clients accept 4 MiB by
 /// default.
@@ -31,8 +31,9 @@ type Parts = BoxStream<'static, Result<v1::GetObjectResponse, Status>>;
 pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObjectRequest) -> Result<Parts, Status> {
     validate_key(&request.key)?;
     let sibling = sibling_of(request.sibling.as_deref())?;
+    let wanted = WantedAction::get(&request.key).at(version_of(request.version_id.as_deref())?);
     let opened = backend
-        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
+        .open_object(caller, &request.bucket, wanted)
         .await
         .map_err(status_of)?;
     let object = opened.object().by(caller);
@@ -45,7 +46,7 @@ pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObje
         ChosenSibling::Found(chosen) => chosen,
         ChosenSibling::Siblings => return Ok(choices(found)),
         // A put with the context of a deleted key is not concurrent with the deletion.
-        ChosenSibling::Missing => return Err(with_context(Problem::no_such_object(&request.key), &found.context)),
+        ChosenSibling::Missing => return Err(with_context(object.absence(&got.record).into(), &found.context)),
     };
     let range = cut(&request, chosen.sibling.content.size)?;
     let header = v1::ObjectHeader {

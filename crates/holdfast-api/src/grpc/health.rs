@@ -14,7 +14,13 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use crate::http::ShutdownSignal;
 
 /// The service names that clients may ask for. Each is as healthy as the node.
-const SERVICES: [&str; 4] = ["", "holdfast.v1.Buckets", "holdfast.v1.Objects", "holdfast.v1.Cluster"];
+const SERVICES: [&str; 5] = [
+    "",
+    "holdfast.v1.Buckets",
+    "holdfast.v1.Objects",
+    "holdfast.v1.Versions",
+    "holdfast.v1.Cluster",
+];
 
 /// How often a watch checks the node. Without a watch, nothing runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::request::{List, PageEntry};
+use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::dot_text;
+use holdfast_objects::history::{History, KeyRange};
 use holdfast_proto::v1;
 use tonic::Status;
 
@@ -28,6 +29,8 @@ struct ListPager {
     backend: Arc<Backend>,
     bucket: Arc<Bucket>,
     request: v1::ListObjectsRequest,
+    /// For a listing of the past: its time, and the client, who is judged for each page.
+    past: Option<(u64, Caller)>,
     /// How many more entries the client wants.
     left: u64,
 }
@@ -38,12 +41,17 @@ pub(super) async fn list(
     request: v1::ListObjectsRequest,
 ) -> ApiResult<BoxStream<'static, Result<v1::ListObjectsResponse, Status>>> {
     let left = if request.limit == 0 { u64::MAX } else { request.limit };
-    let wanted = WantedAction::list(&request.prefix, &request.delimiter, left);
+    let at_ms = request.at.map(|at| messages::unix_ms_of("at", Some(at))).transpose()?;
+    let wanted = match at_ms {
+        None => WantedAction::list(&request.prefix, &request.delimiter, left),
+        Some(_) => WantedAction::list_versions(&request.prefix, &request.delimiter, left),
+    };
     let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
     let walk = ListPager {
         backend,
         bucket,
         request,
+        past: at_ms.map(|at_ms| (at_ms, caller.clone())),
         left,
     };
     let tenant = caller.tenant();
@@ -73,17 +81,36 @@ pub(super) async fn list(
 impl ListPager {
     /// The next page, and the state to continue from if there is more.
     async fn page(mut self) -> ApiResult<(v1::ListObjectsResponse, Option<Self>)> {
+        let count_max = u32::try_from(self.left)
+            .unwrap_or(PAGE_ENTRIES_MAX)
+            .min(PAGE_ENTRIES_MAX);
+        let response = match &self.past {
+            None => self.page_now(count_max).await?,
+            Some((at_ms, caller)) => self.page_at(*at_ms, caller, count_max).await?,
+        };
+        let entries = response.objects.len() + response.prefixes.len();
+        self.left = self.left.saturating_sub(entries as u64);
+        let rest = match &response.next {
+            Some(next) if self.left > 0 => {
+                self.request.after.clone_from(next);
+                Some(self)
+            }
+            _ => None,
+        };
+        Ok((response, rest))
+    }
+
+    async fn page_now(&self, count_max: u32) -> ApiResult<v1::ListObjectsResponse> {
         let page = List {
             settings: self.bucket.settings,
             prefix: self.request.prefix.clone(),
             delimiter: self.request.delimiter.clone(),
-            after: std::mem::take(&mut self.request.after),
-            count_max: u32::try_from(self.left)
-                .unwrap_or(PAGE_ENTRIES_MAX)
-                .min(PAGE_ENTRIES_MAX),
+            after: self.request.after.clone(),
+            what: Listed::Objects,
+            count_max,
         };
         let page = self.backend.list(page).await?;
-        self.left = self.left.saturating_sub(page.entries.len() as u64);
+        let has_versions = self.bucket.settings.versioning.has_versions();
         let mut response = v1::ListObjectsResponse {
             next: page.next,
             by_stand_ins: page.by_stand_ins,
@@ -97,9 +124,10 @@ impl ListPager {
                     let Some(sibling) = record.visible() else { continue };
                     response.objects.push(v1::ListedObject {
                         key,
+                        version_id: has_versions.then(|| record.version().to_string()),
                         size: sibling.content.size,
                         etag: sibling.content.etag.clone(),
-                        modified: Some(messages::time(sibling.dot.tick.millis())),
+                        modified: Some(messages::time(sibling.modified_ms())),
                         dot: dot_text(sibling.dot),
                         siblings: messages::count(record.sibling_count()),
                         clock: Some(messages::clock(record.context())),
@@ -107,13 +135,32 @@ impl ListPager {
                 }
             }
         }
-        let rest = match &response.next {
-            Some(next) if self.left > 0 => {
-                self.request.after.clone_from(next);
-                Some(self)
-            }
-            _ => None,
+        Ok(response)
+    }
+
+    async fn page_at(&self, at_ms: u64, caller: &Caller, count_max: u32) -> ApiResult<v1::ListObjectsResponse> {
+        let keys = KeyRange::Prefix {
+            prefix: &self.request.prefix,
+            delimiter: &self.request.delimiter,
         };
-        Ok((response, rest))
+        let history = History::open(&self.backend, caller, &self.bucket.name, keys, count_max).await?;
+        let page = history.page_at(at_ms, &self.request.after, count_max).await?;
+        let objects = page.keys.into_iter().filter_map(|key| key.then);
+        let objects = objects.map(|entry| v1::ListedObject {
+            key: entry.key,
+            version_id: Some(entry.version.to_string()),
+            size: entry.size,
+            etag: entry.etag,
+            modified: Some(messages::time(entry.modified_ms)),
+            dot: dot_text(entry.dot),
+            siblings: 1,
+            clock: None,
+        });
+        Ok(v1::ListObjectsResponse {
+            objects: objects.collect(),
+            prefixes: page.prefixes,
+            next: page.next,
+            by_stand_ins: page.by_stand_ins,
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! Converts the core's types into messages of `holdfast.v1`.
 
+use holdfast_client::types::versions::{RetentionModeJson, VersioningJson, VersioningState};
 use holdfast_core::types::bucket::{Bucket, Conflict};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
@@ -12,6 +13,8 @@ use holdfast_proto::v1;
 use prost_types::Timestamp;
 
 use crate::json;
+use crate::problem::{ApiResult, Problem};
+use crate::versioning::settings_of;
 
 /// Names of the members by id.
 pub(super) struct NodeNames(json::NodeNames);
@@ -72,6 +75,21 @@ pub(super) fn time(unix_ms: u64) -> Timestamp {
     }
 }
 
+/// Reads the time in the field `name`, as Unix milliseconds.
+pub(super) fn unix_ms_of(name: &str, time: Option<Timestamp>) -> ApiResult<u64> {
+    /// The end of the year 9999, which is the last time that a `Timestamp` may have.
+    const SECONDS_MAX: i64 = 253_402_300_799;
+    let time =
+        time.filter(|time| (0..=SECONDS_MAX).contains(&time.seconds) && (0..1_000_000_000).contains(&time.nanos));
+    let time = time.ok_or_else(|| {
+        Problem::bad_request(
+            format!("`{name}` is missing or out of range"),
+            "send a time between the years 1970 and 9999",
+        )
+    })?;
+    Ok(time.seconds.unsigned_abs() * 1_000 + u64::from(time.nanos.unsigned_abs()) / 1_000_000)
+}
+
 pub(super) fn version(sibling: &Sibling) -> v1::Version {
     let content = &sibling.content;
     v1::Version {
@@ -79,7 +97,7 @@ pub(super) fn version(sibling: &Sibling) -> v1::Version {
         deleted: content.is_deletion(),
         size: content.size,
         etag: content.etag.clone(),
-        modified: Some(time(sibling.dot.tick.millis())),
+        modified: Some(time(sibling.modified_ms())),
         headers: holdfast_s3::model::object_headers::shown(&content.headers),
     }
 }
@@ -95,6 +113,7 @@ pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteO
     v1::WriteOutcome {
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
+        version_id: object.shown_version(outcome.version).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
         modified: Some(time(outcome.dot.tick.millis())),
@@ -116,6 +135,12 @@ pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
     v1::Found {
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
+        version_id: got
+            .record
+            .shown()
+            .and(object.shown_version(got.record.version()))
+            .map(|id| id.to_string()),
+        delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),
         siblings: count(got.record.sibling_count()),
         versions: got.record.siblings().iter().rev().map(version).collect(),
@@ -155,6 +180,31 @@ pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
         public: backend.is_public(bucket),
         user: bucket.access.ownership.user.as_deref().unwrap_or_default().to_owned(),
         object_ownership: holdfast_objects::access::ownership_of(&bucket.access).name().to_owned(),
+        versioning: Some(versioning(settings_of(bucket))),
+    }
+}
+
+pub(super) fn versioning(settings: VersioningJson) -> v1::Versioning {
+    let state = match settings.versioning {
+        VersioningState::Off => v1::VersioningState::Off,
+        VersioningState::Enabled => v1::VersioningState::Enabled,
+        VersioningState::Suspended => v1::VersioningState::Suspended,
+    };
+    v1::Versioning {
+        state: state.into(),
+        object_lock: settings.object_lock,
+        default_retention: settings.default_retention.map(|retention| v1::DefaultRetention {
+            mode: retention_mode(retention.mode),
+            days: retention.days,
+            years: retention.years,
+        }),
+    }
+}
+
+pub(super) fn retention_mode(mode: RetentionModeJson) -> i32 {
+    match mode {
+        RetentionModeJson::Governance => v1::RetentionMode::Governance.into(),
+        RetentionModeJson::Compliance => v1::RetentionMode::Compliance.into(),
     }
 }
 

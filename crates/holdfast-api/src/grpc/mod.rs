@@ -22,6 +22,7 @@ mod objects;
 mod operation;
 mod put;
 mod status;
+mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,7 @@ use holdfast_objects::request_id;
 use holdfast_proto::v1::buckets_server::BucketsServer;
 use holdfast_proto::v1::cluster_server::ClusterServer;
 use holdfast_proto::v1::objects_server::ObjectsServer;
+use holdfast_proto::v1::versions_server::VersionsServer;
 use holdfast_s3::signature::SignedPayload;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response, Version};
@@ -189,10 +191,12 @@ impl GrpcApp {
 fn routes(backend: Arc<Backend>, verifier: Authenticator, watch: Arc<WatchState>) -> Routes {
     let buckets = BucketsServer::new(buckets::Service(Arc::clone(&backend)));
     let objects = ObjectsServer::new(objects::Service(Arc::clone(&backend)));
+    let versions = VersionsServer::new(versions::Service(Arc::clone(&backend)));
     let cluster = ClusterServer::new(cluster::Service(Arc::clone(&backend), verifier, watch));
     let health = HealthServer::new(health::Service(backend));
     let routes = Routes::new(buckets.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(objects.max_decoding_message_size(MESSAGE_BYTES_MAX))
+        .add_service(versions.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(cluster.max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(health.max_decoding_message_size(OPEN_MESSAGE_BYTES_MAX));
     // Our own build made the descriptors, so they decode. If they did not, the node would serve

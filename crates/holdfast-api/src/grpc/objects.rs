@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{caller_of, copies, get, list, messages, put};
 use crate::problem::{ApiResult, Problem};
-use crate::validation::object::{context_of, validate_key};
+use crate::validation::object::{context_of, validate_key, version_of};
 
 pub(super) struct Service(pub(super) Arc<Backend>);
 
@@ -57,9 +57,8 @@ impl Objects for Service {
 
 async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let opened = backend
-        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
-        .await?;
+    let wanted = WantedAction::get(&request.key).at(version_of(request.version_id.as_deref())?);
+    let opened = backend.open_object(caller, &request.bucket, wanted).await?;
     let object = opened.object();
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
     Ok(messages::found(object, &got))
@@ -77,17 +76,21 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
         modified_s: modified_s.map_err(too_early)?,
         ..WriteConditions::on_etags(request.if_match.as_deref(), None)?
     };
-    let wanted = WantedAction::delete(&request.key).with_conditions(&conditions);
+    let version = version_of(request.version_id.as_deref())?;
+    let wanted = WantedAction::delete(&request.key)
+        .at(version)
+        .with_conditions(&conditions);
     let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
-    let object = backend.object(&bucket, &request.key).by(caller);
+    let object = backend.object(&bucket, &request.key).at(version).by(caller);
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {
         context: context_of(object, request.context.as_deref()).await?,
         w: copies(request.w)?,
         wait_all: request.wait_all,
+        asks_bypass: request.bypass_governance,
         condition: object.condition(conditions),
         ..object.write_options(&caller.principal, "delete", id)
     };
-    Ok(messages::outcome(object, &object.delete(options).await?))
+    Ok(messages::outcome(object, &object.delete(options).await?.outcome))
 }

@@ -31,6 +31,14 @@ impl Operation {
             "/holdfast.v1.Objects/Stat" => Self::read("Objects.Stat").judged(),
             "/holdfast.v1.Objects/Delete" => Self::write("Objects.Delete").judged(),
             "/holdfast.v1.Objects/List" => Self::read("Objects.List").judged(),
+            "/holdfast.v1.Versions/GetSettings" => Self::read("Versions.GetSettings").judged(),
+            "/holdfast.v1.Versions/SetSettings" => Self::write("Versions.SetSettings").judged(),
+            "/holdfast.v1.Versions/List" => Self::read("Versions.List").judged(),
+            "/holdfast.v1.Versions/Undelete" => Self::write("Versions.Undelete").judged(),
+            "/holdfast.v1.Versions/Restore" => Self::write("Versions.Restore").judged(),
+            "/holdfast.v1.Versions/PlanRewind" => Self::read("Versions.PlanRewind").judged(),
+            "/holdfast.v1.Versions/GetLock" => Self::read("Versions.GetLock").judged(),
+            "/holdfast.v1.Versions/SetLock" => Self::write("Versions.SetLock").judged(),
             "/holdfast.v1.Cluster/View" => Self::read("Cluster.View"),
             "/holdfast.v1.Cluster/Locate" => Self::read("Cluster.Locate").judged(),
             "/holdfast.v1.Cluster/Chord" => Self::read("Cluster.Chord"),
@@ -97,7 +105,16 @@ mod tests {
                         assert_eq!(operation.name, format!("{}.{}", service.name(), method.name()));
                         assert_eq!(operation.is_open, service.name() == "Health", "{}", operation.name);
                         assert_eq!(operation.streams_in, method.client_streaming(), "{}", operation.name);
-                        let changes = ["Create", "Put", "Delete"].contains(&method.name());
+                        let changes = [
+                            "Create",
+                            "Put",
+                            "Delete",
+                            "SetSettings",
+                            "Undelete",
+                            "Restore",
+                            "SetLock",
+                        ]
+                        .contains(&method.name());
                         assert_eq!(operation.writes, changes, "{}", operation.name);
                         methods += 1;
                     }

@@ -82,6 +82,10 @@ fn what_to_do(problem: &Problem) -> &'static str {
         "damaged" if !problem.what_to_do.contains("/v1/") => problem.what_to_do,
         "unavailable" | "damaged" => "check with Cluster.View which nodes are down, and try again",
         "no_such_bucket" => "create it with Buckets.Create",
+        "no_such_object" if problem.what_to_do.contains("undelete") => {
+            "it was deleted; Versions.Undelete brings it back"
+        }
+        "no_such_version" => "list the versions of the object with Versions.List",
         "no_such_object" => "list the bucket with Objects.List",
         "unauthorized" => {
             "send the metadata `authorization: Bearer <admin token>`, or sign with an access key (SigV4, service s3)"

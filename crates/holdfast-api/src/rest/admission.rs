@@ -12,6 +12,7 @@ use holdfast_objects::access::RightsDependOn::{Body, Head};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_s3::configuration::KINDS;
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use http::Method;
 use http::request::Parts;
@@ -39,7 +40,11 @@ pub(super) async fn admit(State(app): App, path: MatchedPath, request: Request, 
         (head.method.as_str(), route),
         (
             "GET" | "HEAD",
-            "/v1/buckets" | "/v1/buckets/{bucket}/objects" | "/v1/buckets/{bucket}/uploads/{*key}"
+            "/v1/buckets"
+                | "/v1/buckets/{bucket}/objects"
+                | "/v1/buckets/{bucket}/uploads/{*key}"
+                | "/v1/buckets/{bucket}/versions"
+                | "/v1/buckets/{bucket}/rewind"
         ) | (_, "/v1/buckets/{bucket}/expirations")
     );
     let tenant = head.extensions.get().filter(|_| is_costly).map(Caller::tenant);
@@ -69,6 +74,30 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         let found = parameters.iter().find(|(name, _)| *name == wanted);
         found.map_or("", |(_, value)| value)
     };
+    let (bucket, key) = (parameter("bucket"), parameter("key"));
+    // The body says which of these rights the request needs, so one of them admits it.
+    let choices = match route {
+        "/versioning" => vec![
+            WantedAction::on_bucket("PutBucketVersioning"),
+            WantedAction::on_bucket("PutBucketObjectLockConfiguration"),
+            WantedAction::on_bucket(LIFECYCLE.put_action),
+        ],
+        "/lock/{*key}" => vec![
+            WantedAction::on_object("PutObjectRetention", key),
+            WantedAction::on_object("PutObjectLegalHold", key),
+        ],
+        _ => Vec::new(),
+    };
+    let mut refusal = None;
+    for wanted in choices {
+        match backend.admit(caller, bucket, wanted, Body).await {
+            Ok(()) => return Ok(()),
+            Err(error) => refusal = refusal.or(Some(error)),
+        }
+    }
+    if let Some(error) = refusal {
+        return Err(error.into());
+    }
     let (wanted, depends_on) = match (&head.method, route) {
         (&Method::PUT, "") => (WantedAction::on_bucket("CreateBucket"), Head),
         (&Method::PUT, "/policy") => (WantedAction::on_bucket("PutBucketPolicy"), Head),
@@ -82,8 +111,8 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         }
         (&Method::POST, "/expirations") => (WantedAction::list("", "", 1_000), Head),
         (&Method::POST, "/objects") => (WantedAction::put_with("", &head.headers), Body),
-        (&Method::POST, "/uploads/{*key}") => (WantedAction::put_with(parameter("key"), &head.headers), Body),
+        (&Method::POST, "/uploads/{*key}") => (WantedAction::put_with(key, &head.headers), Body),
         _ => return Ok(()),
     };
-    Ok(backend.admit(caller, parameter("bucket"), wanted, depends_on).await?)
+    Ok(backend.admit(caller, bucket, wanted, depends_on).await?)
 }

@@ -54,6 +54,9 @@ pub(crate) const SIBLINGS: HeaderName = HeaderName::from_static("holdfast-siblin
 /// Carries the dot of the returned sibling.
 pub(crate) const DOT: HeaderName = HeaderName::from_static("holdfast-dot");
 
+/// Carries the id of the returned version.
+pub(crate) const VERSION_ID: HeaderName = HeaderName::from_static("holdfast-version-id");
+
 /// Identifies a write. A client sends the same id when it retries (rule D7).
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-request-id");
 
@@ -250,6 +253,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("transfers"), _) => "transfer",
         (Some("buckets"), Some("uploads")) => "uploads",
         (Some("buckets"), Some("share")) => "share",
+        (Some("buckets"), Some("versions" | "undelete" | "restore" | "rewind" | "lock")) => "versions",
         (Some("buckets"), Some("chunks")) => "chunks",
         (Some("buckets"), Some("locate")) | (Some("locate"), _) => "locate",
         (Some("buckets"), _) => "buckets",
@@ -292,6 +296,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
 /// All routes, for the router and the OpenAPI document.
 fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
+        .merge(version_resources())
         .routes(routes!(openapi::document))
         .routes(routes!(buckets::list, buckets::create_named))
         .routes(routes!(buckets::info, buckets::create, buckets::delete))
@@ -329,6 +334,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         ))
         .routes(routes!(objects::meta::read))
         .routes(routes!(objects::orphans::count))
+        .routes(routes!(objects::orphans::list_versions))
         .routes(routes!(
             objects::orphans::list,
             objects::orphans::recover,
@@ -382,6 +388,16 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::health::live))
         .routes(routes!(cluster::health::ready))
         .routes(routes!(cluster::metrics::read))
+}
+
+fn version_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(buckets::versioning::read, buckets::versioning::change))
+        .routes(routes!(objects::versions::list))
+        .routes(routes!(objects::versions::undelete))
+        .routes(routes!(objects::versions::restore))
+        .routes(routes!(objects::versions::plan_rewind))
+        .routes(routes!(objects::lock::read, objects::lock::change))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

@@ -1,9 +1,14 @@
-//! Checks what REST and gRPC clients say about an object: its key, context, sibling, headers and digests.
+//! Checks what REST and gRPC clients say about an object: its key, version, context, sibling, headers and digests.
 
+use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX};
+use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX, VersionId};
+use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::parse_dot;
-use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::history::KeyRange;
+use holdfast_objects::listing::VersionPosition;
+use holdfast_objects::operations::{ObjectRef, parse_version};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::digests::{DeclaredDigests, declared_checksum};
 use http::header::HeaderMap;
 
@@ -64,6 +69,58 @@ pub(crate) async fn context_of(object: ObjectRef<'_>, token: Option<&str>) -> Re
     };
     let Some(token) = token else { return Ok(None) };
     object.context(token).await?.ok_or_else(foreign).map(Some)
+}
+
+/// Decodes the id of a version.
+pub(crate) fn named_version(text: &str) -> Result<VersionId, Problem> {
+    parse_version(text).map_err(|_| {
+        Problem::bad_request(
+            "version_id is neither 32 hex digits nor null",
+            "use an id from the list of the object's versions",
+        )
+    })
+}
+
+pub(crate) fn version_of(text: Option<&str>) -> Result<Option<VersionId>, Problem> {
+    text.map(named_version).transpose()
+}
+
+/// The keys of a listing: one, or those with a prefix.
+pub(crate) fn key_range<'a>(
+    key: Option<&'a str>,
+    prefix: &'a str,
+    delimiter: &'a str,
+) -> Result<KeyRange<'a>, Problem> {
+    match key {
+        None => Ok(KeyRange::Prefix { prefix, delimiter }),
+        Some(key) if prefix.is_empty() && delimiter.is_empty() => validate_key(key).map(|()| KeyRange::Key(key)),
+        Some(_) => Err(Problem::bad_request(
+            "one key excludes a prefix and a delimiter",
+            "send either the key or the prefix",
+        )),
+    }
+}
+
+/// The length of a page for which a client has asked.
+pub(crate) fn page_entries(limit: Option<u32>) -> u32 {
+    limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX)
+}
+
+/// Where a listing of versions continues.
+pub(crate) async fn position_of(
+    backend: &Backend,
+    bucket: &Bucket,
+    after: &str,
+    after_version: Option<&str>,
+) -> Result<VersionPosition, Problem> {
+    let position = backend.version_position(bucket, after, after_version).await;
+    position.map_err(|error| match Problem::from(error) {
+        problem if problem.error == "bad_request" => Problem::bad_request(
+            "after_version names no version of the key `after`",
+            "send `next` and `next_version` of the previous page, unchanged",
+        ),
+        problem => problem,
+    })
 }
 
 /// Decodes the dot of the sibling that the client wants.

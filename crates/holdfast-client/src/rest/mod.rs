@@ -33,6 +33,7 @@ pub use admin_signature::admin_key_id;
 pub use answer::{AnswerField, RestAnswer};
 pub use events::EventReader;
 pub use problem::read_problem;
+pub use routes::versions::KeySelection;
 
 const JSON: &str = "application/json";
 
@@ -180,7 +181,8 @@ impl RestClient {
         }
         let failure = error_of(status.as_u16(), &problem, &call.path.join("/"), !call.is_repeatable);
         let has_key = matches!(self.authentication, Authentication::AccessKey(_));
-        if has_key && failure.kind == ErrorKind::Denied && policy_advice(&failure.message).is_none() {
+        let is_explained = failure.has_code("locked") || policy_advice(&failure.message).is_some();
+        if has_key && failure.kind == ErrorKind::Denied && !is_explained {
             return Err(failure.with_advice(
                 "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that --rest-endpoint belongs to the same cluster",
             ));

@@ -26,6 +26,8 @@ pub struct ObjectEntry {
     pub etag: String,
     /// The time of writing, as S3 writes dates.
     pub modified: String,
+    /// Set in a listing of the past.
+    pub version: Option<String>,
 }
 
 /// Up to 1,000 keys and groups of keys.
@@ -67,6 +69,14 @@ impl S3Client {
     /// Succeeds if the bucket exists and the caller may list it.
     pub async fn head_bucket(&self, name: &str) -> Result<(), Error> {
         self.send(S3Request::bucket(Method::Head, name)).await.map(drop)
+    }
+
+    /// Whether the bucket's versioning is enabled or suspended.
+    pub async fn has_versions(&self, name: &str) -> Result<bool, Error> {
+        let call = S3Request::bucket(Method::Get, name).query("versioning", "");
+        let text = self.send(call).await?.text().await;
+        let text = text.map_err(|error| unreadable("the bucket's versioning", error))?;
+        Ok(element(&text, "Status").is_some())
     }
 
     /// Deletes a bucket that has neither objects nor open uploads.
@@ -139,6 +149,7 @@ fn from_answer(answer: ListObjectsV2Response) -> ListPage {
         size: content.size.unwrap_or_default(),
         etag: content.etag.unwrap_or_default().trim_matches('"').to_owned(),
         modified: content.last_modified.unwrap_or_default(),
+        version: None,
     });
     ListPage {
         entries: entries.collect(),

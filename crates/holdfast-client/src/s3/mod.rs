@@ -29,6 +29,7 @@ use crate::connection::{Credentials, Endpoints};
 use crate::error::Error;
 use crate::random::random_bytes;
 use crate::s3::response::{from_response, is_retryable};
+use crate::uri::HfUri;
 
 pub use buckets::{BucketEntry, ListPage, ObjectEntry};
 pub use objects::ObjectHead;
@@ -98,6 +99,14 @@ impl<'a> S3Request<'a> {
             key: Some(key),
             ..Self::bucket(method, bucket)
         }
+    }
+
+    /// A request about the version that `uri` names, or else about the current one.
+    pub fn version(method: Method, uri: &'a HfUri) -> Result<Self, Error> {
+        let mut call = Self::object(method, &uri.bucket, uri.object()?);
+        call.query
+            .extend(uri.version.as_deref().map(|id| ("versionId", id.into())));
+        Ok(call)
     }
 
     #[must_use]

@@ -26,17 +26,13 @@ impl S3Client {
 
     /// Reads a whole object into memory.
     pub async fn get_object(&self, from: &HfUri) -> Result<Bytes, Error> {
-        let response = self
-            .send(S3Request::object(Method::Get, &from.bucket, from.object()?))
-            .await?;
+        let response = self.send(S3Request::version(Method::Get, from)?).await?;
         let body = response.bytes().await;
         body.map_err(|error| unreadable(&format!("the read of {from}"), error.without_url()))
     }
 
     pub async fn head_object(&self, of: &HfUri) -> Result<ObjectHead, Error> {
-        let response = self
-            .send(S3Request::object(Method::Head, &of.bucket, of.object()?))
-            .await?;
+        let response = self.send(S3Request::version(Method::Head, of)?).await?;
         let length = response.headers().get("content-length");
         Ok(ObjectHead {
             size: length
@@ -48,17 +44,16 @@ impl S3Client {
 
     /// Has the cluster copy an object. Its bytes do not pass this client.
     pub async fn copy_object(&self, from: &HfUri, to: &HfUri) -> Result<(), Error> {
-        let source = format!("/{}/{}", from.bucket, encode_path(from.object()?));
+        let mut source = format!("/{}/{}", from.bucket, encode_path(from.object()?));
+        source.extend(from.version.iter().map(|id| format!("?versionId={}", encode_path(id))));
         let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header("x-amz-copy-source", source);
         let fields = body_text(self.send(call).await?, "the copy").await?;
         check_document(&fields, &format!("{from} cannot be copied"))
     }
 
-    /// Deletes an object. It succeeds, too, if there is none.
+    /// Deletes an object, or destroys the version that `uri` names. It succeeds, too, if there is none.
     pub async fn delete_object(&self, uri: &HfUri) -> Result<(), Error> {
-        self.send(S3Request::object(Method::Delete, &uri.bucket, uri.object()?))
-            .await
-            .map(drop)
+        self.send(S3Request::version(Method::Delete, uri)?).await.map(drop)
     }
 
     /// Deletes up to 1,000 keys with one request, which is S3's limit and the length of a page.

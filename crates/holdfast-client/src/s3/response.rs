@@ -39,6 +39,7 @@ pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_ha
         );
     }
     let wrong_clock = wrong_clock(&response);
+    let is_deleted = response.status() == 404 && response.headers().contains_key("x-amz-delete-marker");
     let status = response.status().as_u16();
     let body = read_error_body(response).await;
     let code = element(&body, "Code").unwrap_or_else(|| status_code(status).to_owned());
@@ -46,6 +47,10 @@ pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_ha
     let failure = wrong_clock
         .unwrap_or_else(|| failure_for(&code, &message, call))
         .with_code(&code);
+    if is_deleted {
+        let at = target_of(call);
+        return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
+    }
     // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
     let is_unknown = status >= 500 && !message.to_ascii_lowercase().contains("nothing was changed");
     if call.writes() && (may_have_happened || is_unknown) && code != "NotImplemented" && status != 412 {
@@ -157,6 +162,7 @@ fn status_code(status: u16) -> &'static str {
         400 => BAD_REQUEST,
         403 => "AccessDenied",
         404 => "NotFound",
+        405 => "MethodNotAllowed",
         409 => "Conflict",
         412 => "PreconditionFailed",
         416 => "InvalidRange",
@@ -178,10 +184,21 @@ fn target_of(call: &S3Request<'_>) -> String {
 fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
     let at = target_of(call);
     let bucket = call.bucket.unwrap_or_default();
+    let names_version = call.query.iter().any(|(name, _)| *name == "versionId");
     match code {
+        "AccessDenied" if message.contains("object lock") => Error::new(
+            format!("a lock protects this version of {at}"),
+            format!("see its retention and legal hold with `holdfast history {at}`"),
+        )
+        .kind(ErrorKind::Denied),
         "NoSuchBucket" => Error::new(
             format!("bucket {bucket} does not exist"),
             format!("create it with `holdfast mb hf://{bucket}`, or list all buckets with `holdfast ls`"),
+        )
+        .kind(ErrorKind::NotFound),
+        "NoSuchVersion" | "NotFound" | "MethodNotAllowed" if names_version => Error::new(
+            format!("{at} has no such version, or it is a delete marker"),
+            format!("list its versions with `holdfast history {at}`"),
         )
         .kind(ErrorKind::NotFound),
         "NoSuchKey" | "NotFound" if call.key.is_some() => Error::new(

@@ -71,8 +71,7 @@ struct ResumePoint<'a> {
 }
 
 async fn open(s3: &S3Client, from: &HfUri, resume: Option<ResumePoint<'_>>) -> Result<Response, Error> {
-    let mut call =
-        S3Request::object(Method::Get, &from.bucket, from.object()?).header("x-amz-checksum-mode", "ENABLED");
+    let mut call = S3Request::version(Method::Get, from)?.header("x-amz-checksum-mode", "ENABLED");
     if let Some(resume) = resume {
         call = call
             .header("range", format!("bytes={}-", resume.at))
@@ -214,10 +213,7 @@ mod tests {
 
     #[test]
     fn a_wrong_checksum_is_told() {
-        let from = HfUri {
-            bucket: "b".to_owned(),
-            key: "k".to_owned(),
-        };
+        let from = HfUri::new("b", "k");
         let expected = ExpectedBody {
             bytes: Some(9),
             etag: None,

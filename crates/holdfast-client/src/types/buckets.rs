@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::cluster::NodeJson;
 use super::status::Success;
+use super::versions::VersioningJson;
 use super::webhooks::EventBacklog;
 
 /// How concurrent versions are resolved: `newest` keeps the newest, `siblings` keeps all of them
@@ -65,6 +66,8 @@ pub struct BucketJson {
     pub public: bool,
     #[serde(flatten)]
     pub ownership: OwnershipJson,
+    #[serde(flatten)]
+    pub versions: VersioningJson,
 }
 
 /// All buckets
@@ -281,6 +284,9 @@ pub struct ExpiringObject {
     pub size: u64,
     /// The id of the rule
     pub rule: String,
+    /// The old version that will be removed. Absent for the current version
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_id: Option<String>,
 }
 
 /// What expires among the keys that were looked at

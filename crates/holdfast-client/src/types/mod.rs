@@ -24,6 +24,7 @@ pub mod ring;
 pub mod secrets;
 pub mod status;
 pub mod transfers;
+pub mod versions;
 pub mod webhooks;
 #[cfg(feature = "openapi")]
 pub mod words;

@@ -76,6 +76,10 @@ pub struct WriteResultJson {
     pub bucket: String,
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
+    /// The version or delete marker that was written or removed. Absent in a bucket that never had versioning
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub version_id: Option<String>,
     /// Dot of the written version
     pub dot: String,
     pub etag: String,
@@ -112,6 +116,12 @@ pub struct KeyInfo {
     pub bucket: String,
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
+    /// The version that was read. Absent in a bucket that never had versioning
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub version_id: Option<String>,
+    /// Whether that version is a delete marker
+    pub delete_marker: bool,
     /// Whether the object exists
     pub exists: bool,
     /// Number of concurrent versions
@@ -142,6 +152,10 @@ pub struct KeyInfo {
 pub struct ListedObjectJson {
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
+    /// Its version. Absent in a bucket that never had versioning
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub version_id: Option<String>,
     /// Size of the body
     pub size: u64,
     /// ETag without quotes

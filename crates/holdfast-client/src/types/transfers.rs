@@ -29,6 +29,10 @@ pub struct ReadPlan {
     pub bucket: String,
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
+    /// The version that the grants read. Absent in a bucket that never had versioning
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub version_id: Option<String>,
     /// Dot of the version, the one that S3 would return
     pub dot: String,
     pub etag: String,

@@ -66,6 +66,27 @@ pub struct S3Args {
     pub ca_bundle: Option<PathBuf>,
 }
 
+/// The REST endpoints of a command that signs with the access key of its [`S3Args`].
+#[derive(Args, Debug, Clone, Default)]
+pub struct RestUrlArgs {
+    /// REST endpoint, for example http://127.0.0.1:9001. Versions and direct transfers need it
+    #[arg(
+        long,
+        env = "HOLDFAST_REST_ENDPOINT",
+        value_name = "URL",
+        help_heading = "Connection"
+    )]
+    pub rest_endpoint: Option<String>,
+    /// Several REST endpoints, separated by commas. Ignored if --rest-endpoint is set
+    #[arg(
+        long,
+        env = "HOLDFAST_REST_ENDPOINTS",
+        value_name = "URLS",
+        help_heading = "Connection"
+    )]
+    pub rest_endpoints: Option<String>,
+}
+
 #[derive(Args, Debug, Clone)]
 pub struct RestEndpointArgs {
     /// REST endpoint, for example http://127.0.0.1:9001
@@ -157,6 +178,32 @@ impl S3Args {
     }
 }
 
+impl RestUrlArgs {
+    pub fn client(&self, s3: &S3Args) -> Result<RestClient, Failure> {
+        let key = Authentication::AccessKey(s3.credentials()?);
+        Ok(RestClient::new(&self.endpoints(s3)?, key)?)
+    }
+
+    /// For requests that take as long as a copy of an object.
+    pub fn client_without_timeout(&self, s3: &S3Args) -> Result<RestClient, Failure> {
+        let key = Authentication::AccessKey(s3.credentials()?);
+        Ok(RestClient::without_timeout(&self.endpoints(s3)?, key)?)
+    }
+
+    fn endpoints(&self, s3: &S3Args) -> Result<Endpoints, Failure> {
+        let urls = rest_endpoints(self.rest_endpoint.as_deref(), self.rest_endpoints.as_deref())?;
+        with_trust(urls, s3.ca_bundle.as_deref())
+    }
+}
+
+fn rest_endpoints(one: Option<&str>, many: Option<&str>) -> Result<Vec<Url>, Failure> {
+    let local_node = || LocalNode::in_environment().map(|local_node| local_node.rest().map(|url| vec![url]));
+    parse_endpoints(one, many).or_else(local_node).ok_or_else(|| {
+        let advice = or_use_env("add --rest-endpoint URL, or set HOLDFAST_REST_ENDPOINT");
+        Failure::usage("no REST endpoint is set", advice)
+    })?
+}
+
 impl RestArgs {
     pub fn client(&self) -> Result<RestClient, Failure> {
         self.client_at(self.endpoints()?)
@@ -174,12 +221,7 @@ impl RestArgs {
     }
 
     pub fn endpoints(&self) -> Result<Vec<Url>, Failure> {
-        let endpoints_given = parse_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref());
-        let local_node = || LocalNode::in_environment().map(|local_node| local_node.rest().map(|url| vec![url]));
-        endpoints_given.or_else(local_node).ok_or_else(|| {
-            let advice = or_use_env("add --rest-endpoint URL, or set HOLDFAST_REST_ENDPOINT");
-            Failure::usage("no REST endpoint is set", advice)
-        })?
+        rest_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref())
     }
 
     fn authentication(&self) -> Result<Authentication, Failure> {

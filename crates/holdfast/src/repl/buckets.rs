@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session};
 use crate::commands::buckets::{self, MbArgs, ModeArg, RbArgs};
+use crate::commands::connection::RestUrlArgs;
 use crate::commands::objects::list::{self, LsArgs};
 use crate::failure::{Exit, Failure};
 
@@ -14,6 +15,9 @@ pub async fn list(session: &Session) -> Result<(), Failure> {
         uri: None,
         recursive: false,
         bytes: false,
+        versions: false,
+        at: None,
+        rest: RestUrlArgs::default(),
         s3: session.s3.clone(),
     };
     list::run(ls, session.is_json()).await
@@ -30,6 +34,10 @@ pub async fn make(session: &Session, name: &str) -> Result<(), Failure> {
 
 pub async fn remove(session: &Session, name: &str) -> Result<(), Failure> {
     let rb = RbArgs {
+        all_versions: false,
+        bypass_governance: false,
+        yes: false,
+        rest: RestUrlArgs::default(),
         uri: uri(name)?,
         force: false,
         s3: session.s3.clone(),

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::key_value::{exists, holders, names_of};
 use super::session::{Reply, Session, name};
 use crate::commands::arguments::PathOrUri;
+use crate::commands::connection::RestUrlArgs;
 use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::copy::{self, CpArgs};
 use crate::commands::objects::list::{self, LsArgs};
@@ -23,12 +24,12 @@ const PARALLEL: u32 = 4;
 
 pub async fn list(session: &Session, prefix: &str) -> Result<(), Failure> {
     let ls = LsArgs {
-        uri: Some(HfUri {
-            bucket: session.bucket.clone(),
-            key: prefix.to_owned(),
-        }),
+        uri: Some(HfUri::new(&session.bucket, prefix)),
         recursive: false,
         bytes: false,
+        versions: false,
+        at: None,
+        rest: RestUrlArgs::default(),
         s3: session.s3.clone(),
     };
     list::run(ls, session.is_json()).await
@@ -64,14 +65,18 @@ async fn copy(session: &Session, from: PathOrUri, to: PathOrUri) -> Result<(), F
         from,
         to,
         recursive: false,
+        version_id: None,
+        at: None,
         parallel: PARALLEL,
         content_type: None,
         conditions: ConditionArgs::default(),
         quiet: false,
         direct: DirectArgs {
             via_one_node: false,
-            rest_endpoint: session.rest.to.rest_endpoint.clone(),
-            rest_endpoints: session.rest.to.rest_endpoints.clone(),
+            rest: RestUrlArgs {
+                rest_endpoint: session.rest.to.rest_endpoint.clone(),
+                rest_endpoints: session.rest.to.rest_endpoints.clone(),
+            },
         },
         s3: session.s3.clone(),
     };
@@ -87,6 +92,7 @@ fn last_name(path: &str) -> Result<&str, Failure> {
 pub async fn cat(session: &Session, key: &str) -> Result<(), Failure> {
     let cat = CatArgs {
         uris: vec![session.object(key)?],
+        version_id: None,
         s3: session.s3.clone(),
     };
     show::cat(cat).await?;
@@ -100,6 +106,7 @@ pub async fn stat(session: &Session, key: &str) -> Result<Reply, Failure> {
     let rest = session.rest()?;
     let stat = StatArgs {
         uri: uri.clone(),
+        version_id: None,
         s3: session.s3.clone(),
     };
     show::stat(stat, session.is_json()).await?;
@@ -132,6 +139,11 @@ pub async fn remove(session: &Session, keys: &[&str]) -> Result<(), Failure> {
         recursive: false,
         prefix: false,
         if_match: None,
+        version_id: None,
+        all_versions: false,
+        bypass_governance: false,
+        yes: false,
+        rest: RestUrlArgs::default(),
         quiet: false,
         s3: session.s3.clone(),
     };

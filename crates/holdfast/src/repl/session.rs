@@ -117,10 +117,7 @@ impl Session {
     pub(super) fn object(&self, key: &str) -> Result<HfUri, Failure> {
         check_key(key)
             .map_err(|why| Failure::usage(format!("`{key}` is not a valid key: {why}"), "choose another key"))?;
-        Ok(HfUri {
-            bucket: self.bucket.clone(),
-            key: key.to_owned(),
-        })
+        Ok(HfUri::new(&self.bucket, key))
     }
 
     /// Ends the line after an object that did not, so that the prompt begins on a new one.

@@ -1,10 +1,11 @@
 //! The routes that create, list, look up and delete buckets. The submodules serve a bucket's
-//! configurations, expirations, ownership and policy, and the webhooks for its events.
+//! configurations, expirations, ownership, policy and versioning, and the webhooks for its events.
 
 pub(super) mod configuration;
 pub(super) mod expirations;
 pub(super) mod ownership;
 pub(super) mod policy;
+pub(super) mod versioning;
 pub(super) mod webhooks;
 
 use axum::body::Body;
@@ -35,6 +36,7 @@ use crate::json::{NodeNames, SortedJson, time};
 use crate::problem::{ApiResult, Problem};
 use crate::status::health::all_nodes_needed;
 use crate::validation::create_bucket_request;
+use crate::versioning::settings_of;
 
 /// The bucket in a path.
 #[derive(Deserialize, IntoParams)]
@@ -131,6 +133,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         settings_version: bucket.settings.version,
         public: backend.is_public(bucket),
         ownership: ownership::ownership_json(&bucket.access),
+        versions: settings_of(bucket),
     }
 }
 

@@ -4,19 +4,21 @@ use axum::extract::{Path, State};
 use holdfast_client::types::objects::{ListedObjectJson, ObjectPage};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::request::{List, PageEntry};
+use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_objects::history::History;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::version_query::time_of;
 use crate::json::{SortedJson, clock, dot_text, time};
-use crate::problem::ApiResult;
+use crate::problem::{ApiResult, Problem};
 use crate::rest::buckets::InBucket;
-use crate::rest::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults};
 use crate::rest::query::Query;
 use crate::rest::{App, By};
+use crate::validation::object::{key_range, page_entries};
 
 /// Options of a listing.
 #[derive(Deserialize, IntoParams)]
@@ -24,22 +26,38 @@ use crate::rest::{App, By};
 pub(crate) struct ListOptions {
     /// Only keys with this prefix
     #[serde(default)]
-    prefix: String,
+    pub(super) prefix: String,
     /// Groups keys by what precedes this delimiter
     #[serde(default)]
-    delimiter: String,
+    pub(super) delimiter: String,
     /// Only keys after this one, as in `next` of the previous page
     #[serde(default)]
-    after: String,
+    pub(super) after: String,
     /// Most keys and groups to return. Default and maximum: 1,000
     #[param(format = Int64, maximum = 4294967295u32)]
     limit: Option<u32>,
 }
 
 impl ListOptions {
-    fn count_max(&self) -> u32 {
-        self.limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX)
+    pub(super) fn count_max(&self) -> u32 {
+        page_entries(self.limit)
     }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct KeyQuery {
+    /// Only this key. It excludes `prefix` and `delimiter`. A listing of objects takes it only with `at`
+    #[param(min_length = 1, max_length = 1024)]
+    pub(super) key: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AtQuery {
+    /// List a versioned bucket as it was at this time. Such a page may be empty and have a `next`
+    #[param(format = DateTime)]
+    at: Option<String>,
 }
 
 /// List objects
@@ -47,10 +65,10 @@ impl ListOptions {
 /// Returns a page of objects, sorted by key. Continue with `after` = `next`.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/objects", operation_id = "list_objects", tag = "objects",
-    params(InBucket, ListOptions),
+    params(InBucket, ListOptions, AtQuery, KeyQuery),
     responses(
         (status = 200, description = "A page of objects", body = ObjectPage),
-        BadRequest, NoSuchBucket, ReadFaults,
+        BadRequest, NoSuchBucket, AnyConflict, ReadFaults,
     )
 )]
 pub(crate) async fn list(
@@ -58,10 +76,45 @@ pub(crate) async fn list(
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
     Query(options): Query<ListOptions>,
+    Query(AtQuery { at }): Query<AtQuery>,
+    Query(KeyQuery { key }): Query<KeyQuery>,
 ) -> ApiResult<SortedJson<ObjectPage>> {
+    if let Some(at) = at {
+        let keys = key_range(key.as_deref(), &options.prefix, &options.delimiter)?;
+        let history = History::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
+        return page_at(&history, time_of("at", &at)?, &options).await;
+    }
+    if key.is_some() {
+        return Err(Problem::bad_request(
+            "a listing takes `key` only with `at`",
+            "use `prefix`",
+        ));
+    }
     let wanted = WantedAction::list(&options.prefix, &options.delimiter, options.count_max().into());
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
     page_of(&app.backend, &bucket, options).await
+}
+
+async fn page_at(history: &History<'_>, at_ms: u64, options: &ListOptions) -> ApiResult<SortedJson<ObjectPage>> {
+    let page = history.page_at(at_ms, &options.after, options.count_max()).await?;
+    let objects = page.keys.into_iter().filter_map(|key| key.then);
+    let objects = objects.map(|entry| ListedObjectJson {
+        key: entry.key,
+        version_id: Some(entry.version.to_string()),
+        size: entry.size,
+        etag: entry.etag,
+        modified: time(entry.modified_ms),
+        dot: dot_text(entry.dot),
+        siblings: 1,
+        clock: Vec::new(),
+    });
+    Ok(SortedJson(ObjectPage {
+        status: Success::Success,
+        bucket: history.bucket.name.clone(),
+        objects: objects.collect(),
+        prefixes: page.prefixes,
+        next: page.next,
+    }))
 }
 
 pub(crate) async fn page_of(
@@ -75,8 +128,10 @@ pub(crate) async fn page_of(
         prefix: options.prefix,
         delimiter: options.delimiter,
         after: options.after,
+        what: Listed::Objects,
     };
     let page = backend.list(page).await?;
+    let has_versions = bucket.settings.versioning.has_versions();
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());
     for entry in page.entries {
         match entry {
@@ -86,9 +141,10 @@ pub(crate) async fn page_of(
                 let Some(sibling) = record.visible() else { continue };
                 objects.push(ListedObjectJson {
                     key,
+                    version_id: has_versions.then(|| record.version().to_string()),
                     size: sibling.content.size,
                     etag: sibling.content.etag.clone(),
-                    modified: time(sibling.dot.tick.millis()),
+                    modified: time(sibling.modified_ms()),
                     dot: dot_text(sibling.dot),
                     siblings: record.sibling_count(),
                     clock: clock(record.context()),

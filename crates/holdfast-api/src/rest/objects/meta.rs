@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use super::object::{ReadOptions, with_context};
 use super::object_json::key_info;
 use super::put::Target;
+use super::version_query::VersionQuery;
 use crate::json::SortedJson;
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{BadRequest, ReadFaults};
@@ -37,7 +38,7 @@ pub(crate) enum MissingKey {
 /// Returns everything known about the key, even if the object was deleted, but no body.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/meta/{*key}", operation_id = "key_info", tag = "objects",
-    params(Target, ("r" = Option<u8>, Query, nullable = false, maximum = 255, description = "Number of replicas to ask instead of the bucket's `r`")),
+    params(Target, VersionQuery, ("r" = Option<u8>, Query, nullable = false, maximum = 255, description = "Number of replicas to ask instead of the bucket's `r`")),
     responses(
         (status = 200, description = "Everything known about the key, including deletions", body = KeyInfo,
             headers(("Holdfast-Context" = String, description = "Causal context for the next write"))),
@@ -50,10 +51,11 @@ pub(crate) async fn read(
     caller: By,
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
+    Query(version): Query<VersionQuery>,
 ) -> ApiResult {
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
         .await?;
     let object = opened.object();
     let got = object.record(options.r, WantedBodies::None).await?;

@@ -28,11 +28,12 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::object_json::{key_info, write_result};
 use super::put::{Target, WriteQuery};
+use super::version_query::{BypassQuery, VersionQuery};
 use crate::json::{SortedJson, dot_text};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, ConditionFaults, NoSuchObject, ReadFaults, WriteFaults};
 use crate::rest::query::Query;
-use crate::rest::{App, By, CONTEXT, DOT, SIBLINGS};
+use crate::rest::{App, By, CONTEXT, DOT, SIBLINGS, VERSION_ID};
 use crate::validation::object::sibling_of;
 
 /// Query parameters of a read.
@@ -88,12 +89,13 @@ pub(crate) struct Siblings {
 
 /// Read an object
 ///
-/// Returns the body and the stored headers. If the bucket keeps siblings and the key has several,
+/// Returns the body and the stored headers. A bucket with versions names the version in
+/// `Holdfast-Version-Id`. If the bucket keeps siblings and the key has several,
 /// the response is 300 and lists them; read each by its dot. `?meta` returns the metadata instead.
 /// A 404 also has the key's causal context in its header.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "read_object", tag = "objects",
-    params(Target, ReadOptions, ReadHeaders),
+    params(Target, ReadOptions, VersionQuery, ReadHeaders),
     responses(
         (status = 200, description = "The body. With `?meta`: the same as the path `meta` (`Known`)",
             content(("*/*")),
@@ -118,9 +120,10 @@ pub(crate) async fn read(
     caller: By,
     target: Target,
     options: Query<ReadOptions>,
+    version: Query<VersionQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
-    look(app, caller, target, options, headers, true).await
+    look(app, caller, target, options, version, headers, true).await
 }
 
 /// Get the headers of an object
@@ -128,7 +131,7 @@ pub(crate) async fn read(
 /// Like reading the object, without its body.
 #[utoipa::path(
     head, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "look_at_object", tag = "objects",
-    params(Target, ReadOptions, ReadHeaders),
+    params(Target, ReadOptions, VersionQuery, ReadHeaders),
     responses(
         (status = 200, description = "The object exists"),
         (status = 206, description = "The requested range exists"),
@@ -151,9 +154,10 @@ pub(crate) async fn head(
     caller: By,
     target: Target,
     options: Query<ReadOptions>,
+    version: Query<VersionQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
-    look(app, caller, target, options, headers, false).await
+    look(app, caller, target, options, version, headers, false).await
 }
 
 async fn look(
@@ -161,12 +165,13 @@ async fn look(
     caller: By,
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
+    Query(version): Query<VersionQuery>,
     headers: HeaderMap,
     with_body: bool,
 ) -> ApiResult {
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
         .await?;
     let object = opened.object().by(&caller);
     let sibling = sibling_of(options.sibling.as_deref())?;
@@ -182,7 +187,7 @@ async fn look(
             (StatusCode::MULTIPLE_CHOICES, count, choices).into_response()
         }
         // A put with the context of a deleted key is not concurrent with the deletion.
-        ChosenSibling::Missing => Problem::no_such_object(&key).into_response(),
+        ChosenSibling::Missing => Problem::from(object.absence(&got.record)).into_response(),
     };
     Ok(with_context(response, &token))
 }
@@ -190,6 +195,9 @@ async fn look(
 async fn respond(object: ObjectRef<'_>, found: &FoundObject, request: &HeaderMap, with_body: bool) -> ApiResult {
     let content = &found.sibling.content;
     let mut response = headers_of(found);
+    if let Some(version) = object.shown_version(found.version) {
+        response.insert(VERSION_ID, ascii(&version.to_string()));
+    }
     match Preconditions::from_headers(request).evaluate(&content.etag, found.modified_ms()) {
         PreconditionResult::Proceed => {}
         PreconditionResult::NotModified => return Ok((StatusCode::NOT_MODIFIED, response).into_response()),
@@ -259,12 +267,13 @@ pub(crate) fn with_context(response: impl IntoResponse, token: &str) -> Response
 
 /// Delete an object
 ///
-/// A deletion is a version like any other. With a causal context it deletes exactly the versions
-/// that the context covers.
+/// With a causal context it deletes exactly the concurrent versions that the context covers. A bucket
+/// with versioning keeps the object behind a delete marker. With `version_id`, that version or marker
+/// is removed for good; this is 403 `locked` if a lock protects it.
 #[utoipa::path(
     delete, path = "/v1/buckets/{bucket}/objects/{*key}", operation_id = "delete_object", tag = "objects",
     params(
-        Target, WriteQuery,
+        Target, WriteQuery, VersionQuery, BypassQuery,
         ("Holdfast-Context" = Option<String>, Header, nullable = false, description = "Causal context of the versions to delete. Default: all that the cluster finds"),
         ("Holdfast-Request-Id" = Option<String>, Header, nullable = false, description = "Identifies the deletion. Send the same id when you retry"),
         ("If-Match" = Option<String>, Header, nullable = false, description = "Delete only if the object has one of these ETags, or any for `*`"),
@@ -282,16 +291,19 @@ pub(crate) async fn delete(
     axum::Extension(caller): axum::Extension<Caller>,
     Target { bucket, key }: Target,
     Query(options): Query<WriteQuery>,
+    Query(version): Query<VersionQuery>,
+    Query(bypass): Query<BypassQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
     let wanted = WantedAction {
         headers: Some(&headers),
-        ..WantedAction::delete(&key)
+        ..WantedAction::delete(&key).at(version.id()?)
     };
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    let object = app.backend.object(&bucket, &key).by(&caller);
-    let options = options.of(object, &caller, "delete", &headers).await?;
-    Ok(written(StatusCode::OK, object, &object.delete(options).await?))
+    let object = app.backend.object(&bucket, &key).at(wanted.version).by(&caller);
+    let mut options = options.of(object, &caller, "delete", &headers).await?;
+    options.asks_bypass = bypass.bypass_governance;
+    Ok(written(StatusCode::OK, object, &object.delete(options).await?.outcome))
 }
 
 /// The response to a write.

@@ -20,6 +20,7 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
         status: Success::Success,
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
+        version_id: object.shown_version(outcome.version).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
         modified: time(outcome.dot.tick.millis()),
@@ -42,6 +43,12 @@ pub(crate) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> 
         status: Success::Success,
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
+        version_id: got
+            .record
+            .shown()
+            .and(object.shown_version(got.record.version()))
+            .map(|id| id.to_string()),
+        delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),
         siblings: got.record.sibling_count(),
         versions: got.record.siblings().iter().rev().map(version).collect(),

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::put::Target;
+use super::version_query::VersionQuery;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
@@ -34,7 +35,7 @@ pub(crate) struct Expiry {
 /// `share-links` ends all such URLs. The object need not exist yet.
 #[utoipa::path(
     post, path = "/v1/buckets/{bucket}/share/{*key}", operation_id = "share_object", tag = "objects",
-    params(Target, Expiry),
+    params(Target, Expiry, VersionQuery),
     responses((status = 200, description = "The URL", body = SharedLink), BadRequest, NoSuchBucket, ReadFaults)
 )]
 pub(crate) async fn share(
@@ -42,6 +43,7 @@ pub(crate) async fn share(
     axum::Extension(caller): axum::Extension<Caller>,
     Target { bucket, key }: Target,
     Query(query): Query<Expiry>,
+    Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<SharedLink>> {
     let expires_s = query.expires_s.unwrap_or(EXPIRES_S);
     if !(1..=EXPIRES_S_MAX).contains(&expires_s) {
@@ -50,10 +52,11 @@ pub(crate) async fn share(
             "use for example expires_s=3600",
         ));
     }
+    let version = version.id()?;
     let (key_id, secret) = signing_key(&app, &caller).await?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version))
         .await?;
     let bucket = opened.judge(None).await?;
     let view = app.backend.server.view();
@@ -66,9 +69,10 @@ pub(crate) async fn share(
         region: &app.region,
         now_s,
     };
-    let url = signing.presign(
+    let url = signing.presign_version(
         &format!("{}/{}", endpoint.trim_end_matches('/'), bucket.name),
         &key,
+        version.map(|id| id.to_string()).as_deref(),
         expires_s,
     )?;
     let until_ms = caller.at_most_until_s(now_s + expires_s) * 1_000;

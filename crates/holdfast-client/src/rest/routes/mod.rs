@@ -5,3 +5,4 @@ mod access;
 mod buckets;
 mod cluster;
 mod objects;
+pub(super) mod versions;

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use reqwest::Method;
 
 use crate::error::Error;
+use crate::rest::routes::versions::version_query;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::objects::{KeyInfo, ObjectPage, SharedLink, WriteResultJson};
 use crate::types::ring::KeyLocation;
@@ -33,11 +34,9 @@ impl RestClient {
     }
 
     pub async fn delete_object(&self, uri: &HfUri) -> Result<RestAnswer<WriteResultJson>, Error> {
-        self.ask(Call::new(
-            Method::DELETE,
-            &["buckets", &uri.bucket, "objects", &uri.key],
-        ))
-        .await
+        let path = ["buckets", &uri.bucket, "objects", &uri.key];
+        self.ask(Call::new(Method::DELETE, &path).query(&version_query(uri, false)))
+            .await
     }
 
     /// The nodes that store a key, and those that can stand in for them.
@@ -54,9 +53,12 @@ impl RestClient {
 
     /// Creates a link with which anybody can read an object for `expires_s` seconds.
     pub async fn share(&self, uri: &HfUri, expires_s: u64) -> Result<RestAnswer<SharedLink>, Error> {
+        let expires_s = expires_s.to_string();
+        let mut query = version_query(uri, false);
+        query.push(("expires_s", &expires_s));
         self.ask(
             Call::new(Method::POST, &["buckets", &uri.bucket, "share", &uri.key])
-                .query(&[("expires_s", &expires_s.to_string())])
+                .query(&query)
                 .repeatable(),
         )
         .await
@@ -64,11 +66,11 @@ impl RestClient {
 
     /// Where the parts of an object are that begin at byte `from` or later.
     pub async fn read_plan(&self, of: &HfUri, from: u64) -> Result<RestAnswer<ReadPlan>, Error> {
-        self.ask(
-            Call::new(Method::GET, &["buckets", &of.bucket, "transfers", &of.key])
-                .query(&[("from", &from.to_string())]),
-        )
-        .await
+        let from = from.to_string();
+        let mut query = version_query(of, false);
+        query.push(("from", &from));
+        self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "transfers", &of.key]).query(&query))
+            .await
     }
 
     /// Like [`RestClient::put_object`], but fails with the code `precondition_failed` if the object exists.
@@ -91,8 +93,9 @@ impl RestClient {
     /// bucket's `r`.
     pub async fn key_info(&self, of: &HfUri, r: Option<u8>) -> Result<RestAnswer<KeyInfo>, Error> {
         let r = r.map(|r| r.to_string());
-        let query = r.as_deref().map(|r| ("r", r));
-        self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "meta", &of.key]).query(query.as_slice()))
+        let mut query = version_query(of, false);
+        query.extend(r.as_deref().map(|r| ("r", r)));
+        self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "meta", &of.key]).query(&query))
             .await
     }
 

@@ -165,10 +165,7 @@ mod tests {
             size: 10,
             mtime: "1.5".to_owned(),
         };
-        let to = HfUri {
-            bucket: "b".to_owned(),
-            key: "k".to_owned(),
-        };
+        let to = HfUri::new("b", "k");
         let mut note = UploadNote::open_in(&dir, &source, &to).expect("opens");
         assert_eq!(note.read(&source), None);
         note.write(&source, "id-1", 8);

@@ -8,10 +8,12 @@ pub mod ownership;
 mod policy;
 mod rules;
 mod set;
+mod versioning;
 pub mod webhook;
 mod website;
 
 use clap::{Args, Subcommand, ValueEnum};
+use holdfast_client::rest::KeySelection;
 use holdfast_client::{ErrorKind, HfUri, field};
 use serde_json::json;
 
@@ -23,8 +25,9 @@ use crate::commands::buckets::ownership::BucketOwnerArgs;
 use crate::commands::buckets::policy::BucketPolicyArgs;
 use crate::commands::buckets::set::BucketSetArgs;
 use crate::commands::buckets::website::BucketWebsiteArgs;
-use crate::commands::connection::{RestArgs, S3Args};
+use crate::commands::connection::{RestArgs, RestUrlArgs, S3Args};
 use crate::commands::objects::remove::remove_all;
+use crate::commands::versions::purge::Purge;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control};
 
@@ -56,8 +59,19 @@ pub struct RbArgs {
     /// Delete all its objects first
     #[arg(long)]
     pub force: bool,
+    /// Destroy all its objects with all their versions first. It asks
+    #[arg(long)]
+    pub all_versions: bool,
+    /// Also destroy versions with a retention in the mode governance
+    #[arg(long, requires = "all_versions")]
+    pub bypass_governance: bool,
+    /// With --all-versions: do not ask
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub s3: S3Args,
+    #[command(flatten)]
+    pub rest: RestUrlArgs,
 }
 
 /// Show or change a bucket: what it keeps, its policy, website and CORS rules
@@ -108,6 +122,21 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
     // The deletion is tried first, so that a client that may not delete the bucket does not empty it.
     match s3.delete_bucket(name).await {
         Ok(()) => {}
+        Err(failure) if rb.all_versions && failure.has_code("BucketNotEmpty") => {
+            let what = format!("everything in hf://{name}");
+            let mut purge = Purge::begin(rb.rest.client(&rb.s3)?, &what, rb.yes, rb.bypass_governance)?;
+            purge.remove(name, KeySelection::Prefix(""), |_| Ok(())).await?;
+            objects = purge.finish(name)?;
+            s3.abort_uploads(name).await?;
+            s3.delete_bucket(name).await?;
+        }
+        // Deleting its objects would only add delete markers.
+        Err(failure) if failure.has_code("BucketNotEmpty") && s3.has_versions(name).await.unwrap_or(false) => {
+            return Err(Failure::new(
+                format!("bucket {name} has objects, old versions, delete markers or open uploads"),
+                format!("destroy them with the bucket by `holdfast rb --all-versions hf://{name}`"),
+            ));
+        }
         Err(failure) if rb.force && failure.kind != ErrorKind::Denied => {
             objects = remove_all(&s3, &rb.uri, |_| Ok(())).await?;
             s3.abort_uploads(name).await?;
@@ -116,7 +145,9 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
         Err(failure) => return Err(failure.into()),
     }
     let mut out = Printer::new(json);
-    let with = if rb.force {
+    let with = if rb.all_versions {
+        format!(" and {objects} versions and markers")
+    } else if rb.force {
         format!(" and {objects} objects")
     } else {
         String::new()
@@ -173,6 +204,7 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     ] {
         lines.extend(value.map(|value| format!("{label:8} {value}")));
     }
+    lines.extend(versioning::in_words(bucket.versions));
     lines.push(format!("acls     {}", ownership::acls_in_words(&owners)));
     lines.extend(
         field!(owners.unsigned_writes)

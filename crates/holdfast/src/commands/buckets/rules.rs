@@ -1,14 +1,22 @@
 //! Says in words what a bucket keeps, from the JSON of its configurations.
 
+use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use serde_json::Value;
 
 use crate::byte_size::show_bytes;
 use crate::commands::buckets::configuration::{list, text};
+use crate::commands::buckets::versioning;
+use crate::commands::versions::selection::counted;
 use crate::terminal::print::escape_control;
 
 /// One line for each rule. `all` has the configurations by the names of their kinds.
 /// `denied` names the kinds that could not be read.
-pub fn in_words(all: &Value, denied: &[&str], has_unsigned_writes: Option<bool>) -> String {
+pub fn in_words(
+    all: &Value,
+    denied: &[&str],
+    versions: Option<VersioningJson>,
+    has_unsigned_writes: Option<bool>,
+) -> String {
     let (lifecycle, events) = (list(&all["lifecycle"], "Rules"), all["notification"].as_object());
     let events = events.into_iter().flatten().filter_map(|(_, rules)| rules.as_array());
     let topics = [
@@ -44,8 +52,11 @@ pub fn in_words(all: &Value, denied: &[&str], has_unsigned_writes: Option<bool>)
             events.flatten().map(notification).collect(),
         ),
     ];
-    let mut lines = Vec::new();
-    for (kind, topic, unset, mut rules) in topics {
+    let kept = Vec::from_iter(lifecycle.iter().filter_map(kept_versions));
+    let has_versions = versions.is_some_and(|versions| versions.versioning != VersioningState::Off);
+    let kept = (has_versions || !kept.is_empty()).then_some(("lifecycle", "keep", "old versions for ever", kept));
+    let mut lines = Vec::from_iter(versions.into_iter().flat_map(versioning::in_words));
+    for (kind, topic, unset, mut rules) in kept.into_iter().chain(topics) {
         let unset = if denied.contains(&kind) {
             "unknown: a policy denies reading it"
         } else {
@@ -69,7 +80,7 @@ pub fn unsigned_writes(is_on: bool) -> String {
 }
 
 fn days(count: u64) -> String {
-    format!("after {count} day{}", if count == 1 { "" } else { "s" })
+    format!("after {}", counted(count, "day"))
 }
 
 fn expiry(rule: &Value) -> Option<String> {
@@ -79,6 +90,14 @@ fn expiry(rule: &Value) -> Option<String> {
         None => format!("from {:.10} on", text(expiration, "Date")?),
     };
     Some(format!("{when}{}", scope(rule)))
+}
+
+fn kept_versions(rule: &Value) -> Option<String> {
+    let expiration = &rule["NoncurrentVersionExpiration"];
+    let count = counted(expiration["NoncurrentDays"].as_u64()?, "day");
+    let newest = expiration["NewerNoncurrentVersions"].as_u64();
+    let newest = newest.map_or(String::new(), |newest| format!(", the newest {newest} for ever"));
+    Some(format!("old versions for {count}{newest}{}", scope(rule)))
 }
 
 fn abort(rule: &Value) -> Option<String> {

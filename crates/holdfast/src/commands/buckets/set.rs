@@ -1,5 +1,5 @@
-//! `bucket set`: short forms for what a bucket keeps: expiry, quota, encryption, tags and events. It also
-//! turns unsigned writes on and off.
+//! `bucket set`: short forms for what a bucket keeps: versions, locks, expiry, quota, encryption, tags and
+//! events. It also turns unsigned writes on and off.
 //!
 //! **Invariant**: a short form changes only its own rule. The bucket's other rules stay.
 //!
@@ -11,10 +11,11 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::buckets::{NewConfiguration, OwnershipChange};
+use holdfast_client::types::versions::{VersioningChange, VersioningJson, VersioningState};
 use holdfast_client::{ErrorKind, field};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
-use holdfast_s3::configuration::lifecycle::{DAY_MS, LIFECYCLE};
+use holdfast_s3::configuration::lifecycle::{DAY_MS, LIFECYCLE, keep_versions};
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
@@ -24,6 +25,7 @@ use crate::commands::arguments::{OFF, OrOff, bucket_name, count, duration_s, or_
 use crate::commands::buckets::configuration::{checked_document, list};
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::buckets::rules::in_words;
+use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::connection::RestArgs;
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
@@ -32,12 +34,17 @@ use crate::terminal::print::{Printer, print_warnings};
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
 const KINDS: [&ConfigurationKind; 5] = [ENCRYPTION, NOTIFICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
 
-/// Show or change what a bucket keeps: expiry, quota, encryption, tags, events and unsigned writes
+/// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events and unsigned writes
 #[derive(Args, Debug)]
 pub struct BucketSetArgs {
     /// The bucket, as BUCKET or hf://BUCKET
     #[arg(value_parser = bucket_name)]
     bucket: String,
+    #[command(flatten)]
+    versions: VersioningArgs,
+    /// Remove a version this long after it was replaced or deleted, for example 30d; or off, to keep all
+    #[arg(long, value_name = "DAYS", value_parser = days)]
+    keep_versions: Option<OrOff<u64>>,
     /// Delete objects this long after their last write, for example 30d; or off
     #[arg(long, value_name = "DAYS", value_parser = days)]
     expire: Option<OrOff<u64>>,
@@ -47,7 +54,7 @@ pub struct BucketSetArgs {
     /// Send an event to this webhook for each new, deleted or expired object; or off
     #[arg(long, value_name = "WEBHOOK", value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned())))]
     notify: Option<OrOff<String>>,
-    /// --expire, --abort-uploads and --notify are about the keys that begin with this text
+    /// --keep-versions, --expire, --abort-uploads and --notify are about the keys that begin with this text
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
     /// Refuse writes beyond this size, for example 2TB; or off. Copies are not counted
@@ -74,7 +81,7 @@ pub struct BucketSetArgs {
     /// Change nothing; show the result, and what would expire
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, even if objects expire at once or anybody can then write
+    /// Do not ask, even if objects expire at once, a lock cannot be lifted, or anybody can then write
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -96,10 +103,10 @@ fn tag(text: &str) -> Result<(String, String), &'static str> {
 
 /// Runs `bucket set`.
 pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
-    if !args.prefix.is_empty() && args.expire.is_none() && args.abort_uploads.is_none() && args.notify.is_none() {
+    if !args.prefix.is_empty() && !args.is_about(LIFECYCLE) && !args.is_about(NOTIFICATION) {
         return Err(Failure::usage(
-            "--prefix limits only --expire, --abort-uploads and --notify",
-            "leave it out: a quota, encryption and tags are for the whole bucket",
+            "--prefix limits only --keep-versions, --expire, --abort-uploads and --notify",
+            "leave it out: versioning, locks, a quota, encryption and tags are for the whole bucket",
         ));
     }
     let rest = args.rest.client()?;
@@ -128,6 +135,14 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     if !denied.is_empty() {
         all["denied"] = json!(denied);
     }
+    let (versions, change) = plan_versioning(&args, &rest).await?;
+    if let Some(change) = change {
+        // Versions are kept before a new rule expires anything.
+        changes.insert(0, BucketChange::Versioning(change));
+    }
+    if let Some(versions) = versions {
+        all["versioning"] = json!(versions);
+    }
     let mut unsigned_writes = args.unsigned_writes;
     if let Some(is_on) = args.unsigned_writes {
         if is_on && !args.yes && !args.dry_run {
@@ -142,7 +157,11 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         unsigned_writes = field!(ownership.unsigned_writes).if_sent().copied();
         all["unsigned_writes"] = json!(unsigned_writes);
     }
-    if args.expire.is_some_and(|days| days.0.is_some()) && (args.dry_run || !args.yes) {
+    let expires = [args.expire, args.keep_versions]
+        .iter()
+        .flatten()
+        .any(|days| days.0.is_some());
+    if expires && (args.dry_run || !args.yes) {
         let expiring = Forecast::of(&rest, &args.bucket, Some(&all[LIFECYCLE.name])).await?;
         if let Some(warning) = expiring.warning(&args.bucket).filter(|_| !args.dry_run) {
             confirm(&warning, "see what would expire with --dry-run")?;
@@ -153,11 +172,41 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         store(&rest, &args.bucket, changes).await?;
     }
     let mut out = Printer::new(json);
-    out.lines(in_words(&all, &denied, unsigned_writes), || all.clone())?;
+    out.lines(in_words(&all, &denied, versions, unsigned_writes), || all.clone())?;
     if let Some(forecast) = forecast {
         out.lines(format!("\n{forecast}"), || forecast.json())?;
     }
     out.finish()
+}
+
+/// The bucket's versioning after the flags, if it can be read, and the request that makes it so.
+async fn plan_versioning(
+    args: &BucketSetArgs,
+    rest: &RestClient,
+) -> Result<(Option<VersioningJson>, Option<VersioningChange>), Failure> {
+    let before = match rest.versioning(&args.bucket).await {
+        Ok(answer) => answer.settings,
+        Err(_) if !args.versions.is_given() && args.keep_versions.is_none() => return Ok((None, None)),
+        Err(failure) if failure.has_code("no_such_resource") => {
+            return Err(Failure::new(
+                "the server runs a release without versions",
+                "upgrade all nodes and gateways",
+            ));
+        }
+        Err(failure) => return Err(failure.into()),
+    };
+    let after = args.versions.applied_to(before)?;
+    if after.versioning == VersioningState::Off && args.keep_versions.is_some_and(|days| days.0.is_some()) {
+        return Err(Failure::usage(
+            format!("hf://{} has no versioning, so it has no versions to keep", args.bucket),
+            "add --versioning",
+        ));
+    }
+    let change = (after != before).then(|| versioning::change(before, after));
+    if let Some(change) = change.as_ref().filter(|_| !args.yes && !args.dry_run) {
+        versioning::confirm_compliance(&args.bucket, change)?;
+    }
+    Ok((Some(after), change))
 }
 
 fn confirm_unsigned_writes(bucket: &str, quota: &Value) -> Result<(), Failure> {
@@ -178,6 +227,7 @@ enum BucketChange {
     /// The name of a configuration, and its new document. Without a document, it is removed.
     Configuration(&'static str, Option<NewConfiguration>),
     UnsignedWrites(bool),
+    Versioning(VersioningChange),
 }
 
 async fn store(rest: &RestClient, bucket: &str, changes: Vec<BucketChange>) -> Result<(), Failure> {
@@ -188,6 +238,7 @@ async fn store(rest: &RestClient, bucket: &str, changes: Vec<BucketChange>) -> R
                 rest.set_configuration(bucket, kind, &new).await.map(|_| kind)
             }
             BucketChange::Configuration(kind, None) => rest.delete_configuration(bucket, kind).await.map(|_| kind),
+            BucketChange::Versioning(change) => rest.change_versioning(bucket, &change).await.map(|_| "versioning"),
             BucketChange::UnsignedWrites(is_on) => {
                 let change = OwnershipChange {
                     unsigned_writes: Some(is_on),
@@ -209,7 +260,7 @@ impl BucketSetArgs {
     /// Whether a flag changes this configuration.
     fn is_about(&self, kind: &ConfigurationKind) -> bool {
         match kind.name {
-            name if name == LIFECYCLE.name => self.expire.or(self.abort_uploads).is_some(),
+            name if name == LIFECYCLE.name => self.expire.or(self.abort_uploads).or(self.keep_versions).is_some(),
             name if name == NOTIFICATION.name => self.notify.is_some(),
             name if name == ENCRYPTION.name => self.encrypt.is_some(),
             name if name == QUOTA.name => self.quota.or(self.quota_objects).is_some(),
@@ -242,6 +293,9 @@ impl BucketSetArgs {
     }
 
     fn change_lifecycle(&self, configuration: &mut Value) {
+        if let Some(OrOff(days)) = self.keep_versions {
+            keep_versions(configuration, &self.prefix, days);
+        }
         for (flag, days, action, field) in [
             ("expire", self.expire, "Expiration", "Days"),
             (

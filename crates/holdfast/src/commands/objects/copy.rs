@@ -17,10 +17,13 @@ use serde_json::json;
 use crate::byte_size::show_bytes;
 use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;
+use crate::commands::moment::{self, Moment};
 use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, file_size, join_key, key_of, path_below, walk};
 use crate::commands::objects::transfers::{self, DirectArgs, download_failed, stats_json, to_stdout, transfer_client};
-use crate::failure::{Exit, Failure};
+use crate::commands::versions::past::Viewpoint;
+use crate::commands::versions::selection::version_id;
+use crate::failure::Failure;
 use crate::terminal::print::Printer;
 use crate::terminal::progress::{ProgressBars, TransferBar};
 
@@ -35,6 +38,12 @@ pub struct CpArgs {
     /// Copy everything below a directory or prefix
     #[arg(short, long)]
     pub recursive: bool,
+    /// Copy this version of the source; `holdfast history` lists them
+    #[arg(long, value_name = "ID", value_parser = version_id, conflicts_with_all = ["recursive", "at"])]
+    pub version_id: Option<String>,
+    /// Copy the source as it was at this time, such as "2 hours ago" or "2026-03-01 14:30" (UTC)
+    #[arg(long, value_name = "TIME", value_parser = moment::past)]
+    pub at: Option<Moment>,
     /// Requests at a time. Each needs 4 to 8 MiB of memory
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub parallel: u32,
@@ -54,6 +63,7 @@ pub struct CpArgs {
 
 struct Copier {
     transfer: TransferClient,
+    viewpoint: Viewpoint,
     quiet: bool,
     out: Printer,
 }
@@ -68,6 +78,7 @@ struct Copied {
 pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
     let mut copier = Copier {
         transfer: transfer_client(&cp.s3, &cp.direct, cp.parallel)?,
+        viewpoint: Viewpoint::new(cp.at, &cp.direct.rest, &cp.s3)?,
         quiet: cp.quiet,
         out: Printer::for_changes(json),
     };
@@ -82,7 +93,18 @@ pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
         }
         copier.transfer.s3 = Arc::new(cp.s3.client()?.with_conditions(conditions));
     }
-    match (cp.from, cp.to, cp.recursive) {
+    let from = match cp.from {
+        PathOrUri::Uri(from) if cp.recursive && cp.to != PathOrUri::Stdio => PathOrUri::Uri(from),
+        PathOrUri::Uri(from) => PathOrUri::Uri(copier.viewpoint.find(from.with_version(cp.version_id)).await?),
+        _ if cp.at.is_some() || cp.version_id.is_some() => {
+            return Err(Failure::usage(
+                "only a source in the cluster has versions",
+                "omit --at and --version-id",
+            ));
+        }
+        local => local,
+    };
+    match (from, cp.to, cp.recursive) {
         (PathOrUri::Path(from), PathOrUri::Uri(to), false) => copier.put_file(&from, &to).await?,
         (PathOrUri::Path(from), PathOrUri::Uri(to), true) => copier.put_tree(&from, &to).await?,
         (PathOrUri::Stdio, PathOrUri::Uri(to), _) => copier.put_stdin(&to).await?,
@@ -233,7 +255,10 @@ impl Copier {
         let mut after: Option<String> = None;
         let mut sum = (0, TransferStats::default());
         loop {
-            let page = self.transfer.s3.list_objects(&uri, "", after.as_deref()).await?;
+            let page = self
+                .viewpoint
+                .list(&self.transfer.s3, &uri, true, after.as_deref())
+                .await?;
             let mut jobs = Vec::new();
             let mut total = 0;
             // Some tools mark an empty folder with a key that ends in a slash. It has no file.
@@ -244,7 +269,7 @@ impl Copier {
                     size: entry.size,
                     etag: entry.etag,
                 };
-                jobs.push((from.with_key(entry.key), to, wanted));
+                jobs.push((from.with_key(entry.key).with_version(entry.version), to, wanted));
             }
             let bars = self.bars(&format!("{} objects", jobs.len()), total);
             let (transfer, shown) = (self.transfer.clone(), bars.clone());
@@ -261,7 +286,7 @@ impl Copier {
             }
         }
         if sum.0 == 0 {
-            return Err(no_such_prefix(&uri));
+            return Err(self.viewpoint.no_such_prefix(&uri));
         }
         self.print_summary(sum.0, &sum.1)
     }
@@ -287,13 +312,16 @@ impl Copier {
         let mut after: Option<String> = None;
         let mut sum = (0, TransferStats::default());
         loop {
-            let page = self.transfer.s3.list_objects(&uri, "", after.as_deref()).await?;
+            let page = self
+                .viewpoint
+                .list(&self.transfer.s3, &uri, true, after.as_deref())
+                .await?;
             let jobs: Vec<_> = page
                 .entries
                 .into_iter()
                 .map(|entry| {
                     (
-                        from.with_key(&entry.key),
+                        from.with_key(&entry.key).with_version(entry.version),
                         to.with_key(join_key(&to.key, &entry.key[base.len()..])),
                     )
                 })
@@ -386,23 +414,12 @@ fn with_source_name(to: &HfUri, name: Option<&str>) -> Result<HfUri, Failure> {
     Ok(to.with_key(format!("{}{name}", to.key)))
 }
 
-fn no_such_prefix(uri: &HfUri) -> Failure {
-    Failure::new(
-        format!("no key begins with {uri}"),
-        format!("list all keys with `holdfast ls -r hf://{}`", uri.bucket),
-    )
-    .exit(Exit::NotFound)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn remote(key: &str) -> HfUri {
-        HfUri {
-            bucket: "b".to_owned(),
-            key: key.to_owned(),
-        }
+        HfUri::new("b", key)
     }
 
     #[test]

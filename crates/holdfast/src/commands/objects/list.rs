@@ -2,12 +2,16 @@
 
 use clap::Args;
 use holdfast_client::HfUri;
+use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::{BucketEntry, ListPage, ObjectEntry};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
-use crate::commands::connection::S3Args;
-use crate::failure::{Exit, Failure};
+use crate::commands::connection::{RestUrlArgs, S3Args};
+use crate::commands::moment::{self, Moment};
+use crate::commands::versions::history;
+use crate::commands::versions::past::Viewpoint;
+use crate::failure::Failure;
 use crate::terminal::print::{Printer, short_date};
 
 /// List buckets, or the objects in a bucket
@@ -21,8 +25,16 @@ pub struct LsArgs {
     /// Show sizes in bytes
     #[arg(short, long)]
     pub bytes: bool,
+    /// List every version and delete marker, also of deleted objects
+    #[arg(long, requires = "uri")]
+    pub versions: bool,
+    /// List what was there at this time, such as "2 hours ago" or "2026-03-01 14:30" (UTC)
+    #[arg(long, value_name = "TIME", value_parser = moment::past, requires = "uri", conflicts_with = "versions")]
+    pub at: Option<Moment>,
     #[command(flatten)]
     pub s3: S3Args,
+    #[command(flatten)]
+    pub rest: RestUrlArgs,
 }
 
 /// Runs `ls`.
@@ -40,12 +52,23 @@ pub async fn run(ls: LsArgs, json: bool) -> Result<(), Failure> {
                 )?;
             }
         }
+        Some(uri) if ls.versions => {
+            let keys = if ls.recursive {
+                KeySelection::Prefix(&uri.key)
+            } else {
+                KeySelection::Folder(&uri.key)
+            };
+            let seen = history::print(&ls.rest.client(&ls.s3)?, &uri.bucket, keys, ls.bytes, &mut out).await?;
+            if !seen && !uri.key.is_empty() {
+                return Err(Viewpoint::Now.no_such_prefix(uri));
+            }
+        }
         Some(uri) => {
-            let delimiter = if ls.recursive { "" } else { "/" };
+            let viewpoint = Viewpoint::new(ls.at, &ls.rest, &ls.s3)?;
             let mut after = None;
             let mut seen = false;
             loop {
-                let page = s3.list_objects(uri, delimiter, after.as_deref()).await?;
+                let page = viewpoint.list(&s3, uri, ls.recursive, after.as_deref()).await?;
                 seen |= !page.entries.is_empty() || !page.prefixes.is_empty();
                 for line in in_key_order(&page) {
                     match line {
@@ -57,9 +80,10 @@ pub async fn run(ls: LsArgs, json: bool) -> Result<(), Failure> {
                         }
                         ListLine::Key(entry) => {
                             let modified = short_date(&entry.modified);
-                            out.line(format!("{modified:20}  {:>10}  {}", size(entry.size), entry.key), || {
-                                json!({ "key": entry.key, "size": entry.size, "etag": entry.etag, "modified": entry.modified })
-                            })?;
+                            out.line(
+                                format!("{modified:20}  {:>10}  {}", size(entry.size), entry.key),
+                                || entry_json(entry),
+                            )?;
                         }
                     }
                 }
@@ -70,15 +94,19 @@ pub async fn run(ls: LsArgs, json: bool) -> Result<(), Failure> {
             }
             if !seen && !uri.key.is_empty() {
                 out.finish()?;
-                return Err(Failure::new(
-                    format!("no key begins with {uri}"),
-                    format!("list all keys with `holdfast ls -r hf://{}`", uri.bucket),
-                )
-                .exit(Exit::NotFound));
+                return Err(viewpoint.no_such_prefix(uri));
             }
         }
     }
     out.finish()
+}
+
+fn entry_json(entry: &ObjectEntry) -> Value {
+    let mut fields = json!({ "key": entry.key, "size": entry.size, "etag": entry.etag, "modified": entry.modified });
+    if let Some(id) = &entry.version {
+        fields["version_id"] = id.as_str().into();
+    }
+    fields
 }
 
 enum ListLine<'a> {
@@ -108,6 +136,7 @@ mod tests {
             size: 1,
             etag: String::new(),
             modified: String::new(),
+            version: None,
         };
         let page = ListPage {
             entries: vec![entry("a"), entry("c")],

@@ -1,16 +1,19 @@
 //! `rm`: deletes objects and trees.
 
 use clap::Args;
+use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
 use holdfast_client::{ErrorKind, HfUri};
 use serde_json::json;
 
-use crate::commands::connection::S3Args;
+use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::objects::file_tree::as_folder;
+use crate::commands::versions::purge::Purge;
+use crate::commands::versions::selection::{KeyTree, version_id};
 use crate::failure::{Changes, Failure};
 use crate::terminal::print::Printer;
 
-/// Delete objects
+/// Delete objects. A versioned bucket keeps their versions
 #[derive(Args, Debug)]
 pub struct RmArgs {
     /// The object, as hf://BUCKET/KEY. With -r, also hf://BUCKET/FOLDER or hf://BUCKET
@@ -25,15 +28,38 @@ pub struct RmArgs {
     /// Delete only if the object has this ETag, which `holdfast stat` shows
     #[arg(long, value_name = "ETAG", conflicts_with = "recursive")]
     pub if_match: Option<String>,
+    /// Destroy this version for good; `holdfast history` lists them
+    #[arg(long, value_name = "ID", value_parser = version_id, conflicts_with_all = ["recursive", "all_versions", "if_match"])]
+    pub version_id: Option<String>,
+    /// Destroy all versions and delete markers for good. It asks first
+    #[arg(long, conflicts_with = "if_match")]
+    pub all_versions: bool,
+    /// Also destroy versions with a retention in the mode governance
+    #[arg(long)]
+    pub bypass_governance: bool,
+    /// With --all-versions: do not ask
+    #[arg(long)]
+    pub yes: bool,
     /// Do not print deleted objects
     #[arg(short, long)]
     pub quiet: bool,
     #[command(flatten)]
     pub s3: S3Args,
+    #[command(flatten)]
+    pub rest: RestUrlArgs,
 }
 
 /// Runs `rm`.
 pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
+    if rm.all_versions || rm.version_id.is_some() {
+        return remove_versions(&rm, json).await;
+    }
+    if rm.bypass_governance {
+        return Err(Failure::usage(
+            "a plain deletion destroys no version, so there is no lock to bypass",
+            "add --version-id or --all-versions, or omit --bypass-governance",
+        ));
+    }
     let conditions = Vec::from_iter(rm.if_match.map(|etag| ("if-match", etag)));
     let s3 = rm.s3.client()?.with_conditions(conditions);
     let mut out = Printer::for_changes(json);
@@ -70,6 +96,47 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
         if !rm.quiet {
             out.line(format!("removed {uri}"), || json!({ "removed": uri.to_string() }))?;
         }
+    }
+    out.finish()
+}
+
+async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
+    let mut out = Printer::for_changes(json);
+    let mut print_removed = |uri: &HfUri| {
+        if rm.quiet {
+            return Ok(());
+        }
+        let id = uri.version.as_deref().unwrap_or_default();
+        let fields = || json!({ "removed": uri.to_string(), "version_id": id });
+        out.line(format!("removed version {id} of {uri}"), fields)
+    };
+    for uri in &rm.uris {
+        if !rm.recursive {
+            uri.object()?;
+        }
+        let rest = rm.rest.client(&rm.s3)?;
+        if rm.version_id.is_some() {
+            let version = uri.clone().with_version(rm.version_id.clone());
+            rest.remove_version(&version, rm.bypass_governance).await?;
+            print_removed(&version)?;
+            continue;
+        }
+        let what = match (rm.prefix, rm.recursive) {
+            (true, _) => format!("all keys that begin with {uri}"),
+            (false, true) => format!("everything in {uri}"),
+            (false, false) => uri.to_string(),
+        };
+        let mut purge = Purge::begin(rest, &what, rm.yes, rm.bypass_governance)?;
+        let tree = KeyTree::of(purge.rest(), uri).await;
+        let selections = match (rm.prefix, rm.recursive) {
+            (true, _) => vec![KeySelection::Prefix(&uri.key)],
+            (false, true) => tree.selections().collect(),
+            (false, false) => vec![KeySelection::Key(&uri.key)],
+        };
+        for keys in selections {
+            purge.remove(&uri.bucket, keys, &mut print_removed).await?;
+        }
+        purge.finish(&uri.bucket)?;
     }
     out.finish()
 }

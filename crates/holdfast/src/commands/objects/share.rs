@@ -8,6 +8,7 @@ use holdfast_client::rest::{Authentication, RestClient};
 
 use crate::commands::arguments::{DAY_S, duration_s};
 use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
+use crate::commands::versions::selection::version_id;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, note, short_date};
 
@@ -19,6 +20,9 @@ use crate::terminal::print::{Printer, note, short_date};
 pub struct ShareArgs {
     /// The object, as hf://BUCKET/KEY
     pub uri: HfUri,
+    /// This version instead of the current one; `holdfast history` lists them
+    #[arg(long, value_name = "ID", value_parser = version_id)]
+    pub version_id: Option<String>,
     /// How long the link works, for example 30m, 12h or 1d; at most 7d
     #[arg(long = "for", value_name = "TIME", default_value = "1h")]
     pub lifetime: String,
@@ -36,9 +40,9 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
             "write for example --for 30m, 12h or 1d; S3 allows 7d at most",
         )
     })?;
-    args.uri.object()?;
+    let uri = args.uri.with_version(args.version_id);
     // A node also signs links to missing objects, so we check for a typo before the link is handed out.
-    args.s3.client()?.head_object(&args.uri).await?;
+    args.s3.client()?.head_object(&uri).await?;
     let endpoints = RestArgs {
         to: args.rest,
         ca_bundle: None,
@@ -47,7 +51,7 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
     let credentials = args.s3.credentials()?;
     let endpoints = with_trust(endpoints, args.s3.ca_bundle.as_deref())?;
     let rest = RestClient::new(&endpoints, Authentication::AccessKey(credentials))?;
-    let link = rest.share(&args.uri, expires_s).await?;
+    let link = rest.share(&uri, expires_s).await?;
     let mut out = Printer::new(json);
     out.line(&link.url, || link.json().clone())?;
     out.finish()?;

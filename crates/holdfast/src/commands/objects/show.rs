@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::byte_size::show_bytes;
 use crate::commands::connection::S3Args;
 use crate::commands::objects::transfers::to_stdout;
+use crate::commands::versions::selection::version_id;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, short_date};
 
@@ -17,6 +18,9 @@ use crate::terminal::print::{Printer, short_date};
 pub struct StatArgs {
     /// The object, as hf://BUCKET/KEY
     pub uri: HfUri,
+    /// This version instead of the current one; `holdfast history` lists them
+    #[arg(long, value_name = "ID", value_parser = version_id)]
+    pub version_id: Option<String>,
     #[command(flatten)]
     pub s3: S3Args,
 }
@@ -27,6 +31,9 @@ pub struct CatArgs {
     /// The object, as hf://BUCKET/KEY
     #[arg(required = true, value_name = "URI")]
     pub uris: Vec<HfUri>,
+    /// This version instead of the current one; `holdfast history` lists them
+    #[arg(long, value_name = "ID", value_parser = version_id)]
+    pub version_id: Option<String>,
     #[command(flatten)]
     pub s3: S3Args,
 }
@@ -42,8 +49,9 @@ const CONNECTION_HEADERS: [&str; 6] = [
 ];
 
 /// Words for headers, in the order of the output. A name that ends with `-` stands for a family.
-const LABELS: [(&str, &str); 19] = [
+const LABELS: [(&str, &str); 23] = [
     ("place", "object"),
+    ("x-amz-version-id", "version"),
     ("content-length", "size"),
     ("content-type", "type"),
     ("last-modified", "stored"),
@@ -53,10 +61,13 @@ const LABELS: [(&str, &str); 19] = [
     ("x-amz-checksum-", "checksum"),
     ("x-amz-storage-class", "class"),
     ("x-amz-expiration", "expires"),
+    ("x-amz-object-lock-mode", "lock"),
+    ("x-amz-object-lock-retain-until-date", "locked until"),
+    ("x-amz-object-lock-legal-hold", "legal hold"),
     ("x-amz-server-side-encryption", "encrypted"),
     ("x-amz-server-side-encryption-aws-kms-key-id", "by the key"),
     ("x-amz-tagging-count", "tags"),
-    ("holdfast-siblings", "versions"),
+    ("holdfast-siblings", "siblings"),
     ("cache-control", "caching"),
     ("content-disposition", "download as"),
     ("content-encoding", "encoding"),
@@ -74,15 +85,15 @@ fn label_index(name: &str) -> Option<usize> {
 /// Runs `stat`.
 pub async fn stat(stat: StatArgs, json: bool) -> Result<(), Failure> {
     let s3 = stat.s3.client()?;
-    let key = stat.uri.object()?;
-    let call = || S3Request::object(Method::Head, &stat.uri.bucket, key);
+    let uri = stat.uri.with_version(stat.version_id);
+    let call = || S3Request::version(Method::Head, &uri);
     // The checksum of an encrypted object needs its key, which may be gone. The other facts do not.
-    let response = match s3.send(call().header("x-amz-checksum-mode", "ENABLED")).await {
-        Err(failure) if failure.kind == ErrorKind::Failed => s3.send(call()).await?,
+    let response = match s3.send(call()?.header("x-amz-checksum-mode", "ENABLED")).await {
+        Err(failure) if failure.kind == ErrorKind::Failed => s3.send(call()?).await?,
         sent => sent?,
     };
     let mut out = Printer::new(json);
-    let mut fields = vec![("place".to_owned(), stat.uri.to_string())];
+    let mut fields = vec![("place".to_owned(), uri.to_string())];
     for (name, value) in response.headers() {
         if !CONNECTION_HEADERS.contains(&name.as_str()) {
             let value = String::from_utf8_lossy(value.as_bytes()).trim_matches('"').to_owned();
@@ -116,6 +127,7 @@ fn describe(name: &str, value: &str) -> String {
             .map(|bytes| format!("{} ({bytes} bytes)", show_bytes(bytes))),
         "last-modified" => parse_http_date(value).map(date),
         "x-amz-expiration" => value.split('"').nth(1).and_then(parse_http_date).map(date),
+        "x-amz-object-lock-retain-until-date" => Some(format!("{} UTC", short_date(value))),
         "x-amz-meta-mtime" => value
             .split('.')
             .next()
@@ -137,8 +149,8 @@ fn describe(name: &str, value: &str) -> String {
 /// Runs `cat`.
 pub async fn cat(cat: CatArgs) -> Result<(), Failure> {
     let s3 = cat.s3.client()?;
-    for uri in &cat.uris {
-        to_stdout(&s3, uri).await?;
+    for uri in cat.uris {
+        to_stdout(&s3, &uri.with_version(cat.version_id.clone())).await?;
     }
     Ok(())
 }

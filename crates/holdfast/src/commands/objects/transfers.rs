@@ -9,7 +9,7 @@ use holdfast_client::{ErrorKind, HfUri};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::commands::connection::{S3Args, parse_endpoints, with_trust};
+use crate::commands::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
 use crate::failure::{Changes, Failure};
 
 #[derive(Args, Debug, Clone)]
@@ -17,28 +17,16 @@ pub struct DirectArgs {
     /// Send everything through one node, even large files
     #[arg(long, help_heading = "Connection")]
     pub via_one_node: bool,
-    /// REST endpoint, to find the nodes that hold a file. Without it, everything goes through one
-    /// node
-    #[arg(
-        long,
-        env = "HOLDFAST_REST_ENDPOINT",
-        value_name = "URL",
-        help_heading = "Connection"
-    )]
-    pub rest_endpoint: Option<String>,
-    /// Several REST endpoints, separated by commas. Ignored if --rest-endpoint is set
-    #[arg(
-        long,
-        env = "HOLDFAST_REST_ENDPOINTS",
-        value_name = "URLS",
-        help_heading = "Connection"
-    )]
-    pub rest_endpoints: Option<String>,
+    #[command(flatten)]
+    pub rest: RestUrlArgs,
 }
 
 /// Large files move directly if a REST endpoint is set, unless the user wants one node.
 pub fn transfer_client(s3: &S3Args, direct: &DirectArgs, parallel: u32) -> Result<TransferClient, Failure> {
-    let direct = match parse_endpoints(direct.rest_endpoint.as_deref(), direct.rest_endpoints.as_deref()) {
+    let direct = match parse_endpoints(
+        direct.rest.rest_endpoint.as_deref(),
+        direct.rest.rest_endpoints.as_deref(),
+    ) {
         Some(urls) if !direct.via_one_node => Some((with_trust(urls?, s3.ca_bundle.as_deref())?, s3.credentials()?)),
         _ => None,
     };

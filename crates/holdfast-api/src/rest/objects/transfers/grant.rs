@@ -9,7 +9,7 @@
 
 use bytes::{Buf, BufMut};
 use holdfast_core::types::content::ManifestPart;
-use holdfast_core::types::ids::{ActorId, BucketId, Dot, KEY_BYTES_MAX, NodeId, PartId, Tick, UploadId};
+use holdfast_core::types::ids::{ActorId, BucketId, Dot, KEY_BYTES_MAX, NodeId, PartId, Tick, UploadId, VersionId};
 use holdfast_objects::access::sts::token::TOKEN_CHARS_MAX;
 use holdfast_objects::server::NodeControl;
 use holdfast_s3::encoding::binary::hex;
@@ -20,12 +20,14 @@ const VERSION: u8 = 1;
 const VERSION_LONG: u8 = 2;
 const READ: u8 = 1;
 const WRITE: u8 = 2;
+const READ_NAMED_VERSION: u8 = 3;
+const READ_CURRENT_VERSION: u8 = 4;
 /// Length of the MAC at the end.
 const CODE_BYTES: usize = 16;
 /// Longest name of a bucket or access key. Real ones are much shorter.
 const NAME_BYTES_MAX: usize = 255;
 /// Longer grants are rejected unread.
-const BYTES_MAX: usize = 128 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_MAX;
+const BYTES_MAX: usize = 144 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_MAX;
 
 /// The operation that a grant allows, and its expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +51,10 @@ pub(crate) struct Grant {
 pub(crate) enum GrantedOperation {
     /// Read one part of one sibling.
     Read {
+        /// The version.
+        version: VersionId,
+        /// Whether the client has named the version. That needs another right than reading the current one.
+        is_named: bool,
         /// The sibling.
         dot: Dot,
         /// The part, without checksums.
@@ -118,8 +124,21 @@ impl Grant {
         to.put_u16(self.key.len() as u16);
         to.put_slice(self.key.as_bytes());
         match &self.may {
-            GrantedOperation::Read { dot, part } => {
-                to.put_u8(READ);
+            GrantedOperation::Read {
+                version,
+                is_named,
+                dot,
+                part,
+            } => {
+                let kind = match (is_named, version.is_null()) {
+                    (true, _) => READ_NAMED_VERSION,
+                    (false, false) => READ_CURRENT_VERSION,
+                    (false, true) => READ,
+                };
+                to.put_u8(kind);
+                if kind != READ {
+                    to.put_u128(version.0);
+                }
                 to.put_u64(dot.actor.0);
                 to.put_u64(dot.life.0);
                 to.put_u64(dot.tick.0);
@@ -164,7 +183,12 @@ impl Grant {
         let length = from.try_get_u16().ok()?;
         let key = text(&mut from, usize::from(length))?;
         let may = match from.try_get_u8().ok()? {
-            READ => GrantedOperation::Read {
+            kind @ (READ | READ_NAMED_VERSION | READ_CURRENT_VERSION) => GrantedOperation::Read {
+                version: match kind {
+                    READ => VersionId::NULL,
+                    _ => VersionId(from.try_get_u128().ok()?),
+                },
+                is_named: kind == READ_NAMED_VERSION,
                 dot: Dot {
                     actor: ActorId(from.try_get_u64().ok()?),
                     life: Tick(from.try_get_u64().ok()?),
@@ -202,7 +226,7 @@ mod tests {
     use super::*;
     use holdfast_objects::server::MemoryNode;
 
-    fn grants() -> [Grant; 2] {
+    fn grants() -> [Grant; 4] {
         let grant = |may| Grant {
             principal: "K".to_owned(),
             expires_ms: 1_000,
@@ -223,8 +247,18 @@ mod tests {
             chunk_bytes: 9,
             checksums: Vec::new(),
         };
+        let read = |version, is_named| {
+            grant(GrantedOperation::Read {
+                version,
+                is_named,
+                dot,
+                part: part.clone(),
+            })
+        };
         [
-            grant(GrantedOperation::Read { dot, part }),
+            read(VersionId::NULL, false),
+            read(VersionId(10), true),
+            read(VersionId(10), false),
             grant(GrantedOperation::Write {
                 upload: UploadId(6),
                 number: 7,
@@ -265,7 +299,7 @@ mod tests {
     /// Nodes of two releases read each other's grants, so these bytes must not change.
     #[test]
     fn the_bytes_are_those_of_the_format() {
-        let [read, write] = grants().map(|grant| hex(&grant.encode()));
+        let [read, named, current, write] = grants().map(|grant| hex(&grant.encode()));
         let (names, key) = ("0162014b", "00046b2fc3bc");
         let head = format!("01{:016x}{:016x}{names}{key}", 1_000, 2);
         assert_eq!(
@@ -275,6 +309,8 @@ mod tests {
                 3, 4, 5, 6, 7, 8, 9
             )
         );
+        let rest = format!("{:032x}{}", 10, &read[head.len() + 2..]);
+        assert_eq!([named, current], [3, 4].map(|kind| format!("{head}0{kind}{rest}")));
         assert_eq!(write, format!("{head}02{:032x}{:04x}{:016x}{:016x}", 6, 7, 8, 9));
     }
 

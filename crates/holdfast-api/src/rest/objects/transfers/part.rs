@@ -46,7 +46,9 @@ pub(in crate::rest) struct PartHeaders {
 
 async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<Arc<Bucket>> {
     let (wanted, sibling) = match grant.may {
-        GrantedOperation::Read { dot, .. } => (WantedAction::get(&grant.key), Some(dot)),
+        GrantedOperation::Read {
+            version, is_named, dot, ..
+        } => (WantedAction::get(&grant.key).at(is_named.then_some(version)), Some(dot)),
         GrantedOperation::Write { upload, .. } => (WantedAction::put_part(&grant.key, upload), None),
     };
     let opened = app.backend.open_object(caller, &grant.bucket, wanted).await?;
@@ -83,7 +85,7 @@ pub(in crate::rest) async fn read(
     headers: HeaderMap,
 ) -> ApiResult<Response> {
     let bucket = bucket_of(&app, &caller, &grant).await?;
-    let GrantedOperation::Read { part, .. } = grant.may else {
+    let GrantedOperation::Read { version, part, .. } = grant.may else {
         return Err(denied("the grant permits sending a part, not reading one"));
     };
     let mut response_headers = HeaderMap::with_capacity(4);
@@ -93,7 +95,7 @@ pub(in crate::rest) async fn read(
     let range = holdfast_s3::encoding::headers::value(&headers, header::RANGE)
         .filter(|_| !headers.contains_key(header::IF_RANGE));
     let (status, range) = cut(range.as_deref(), &mut response_headers, part.size)?;
-    let object = app.backend.object(&bucket, &grant.key).by(&caller);
+    let object = app.backend.object(&bucket, &grant.key).at(Some(version)).by(&caller);
     let body = object.read_part(part, range).await?;
     Ok((status, response_headers, Body::new(body)).into_response())
 }

@@ -11,13 +11,14 @@ use holdfast_client::types::status::Success;
 use holdfast_client::types::transfers::{PartToRead, PartToSend, ReadPlan, TransferNode, WritePlan};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::{Manifest, ManifestPart};
-use holdfast_core::types::ids::{ChunkId, Dot, NodeId, PartId, UploadId};
+use holdfast_core::types::ids::{ChunkId, NodeId, PartId, UploadId};
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::tickets::GRANTS;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::operations::FoundObject;
 use holdfast_objects::server::{ClusterView, NodeControl};
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_NUMBER_MAX};
 use holdfast_s3::model::checksum::Algorithm;
@@ -30,6 +31,7 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::App;
 use crate::rest::objects::multipart;
 use crate::rest::objects::put::Target;
+use crate::rest::objects::version_query::VersionQuery;
 use crate::rest::problem_responses::{BadRequest, NoSuchBucket, NoSuchObject, NotThisNode, ReadFaults};
 use crate::rest::query::Query;
 
@@ -154,7 +156,7 @@ fn expires_ms(wanted_s: Option<u64>) -> u64 {
 /// accept the grant without other credentials. Large objects are described in pages of whole parts.
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/transfers/{*key}", operation_id = "plan_read", tag = "transfers",
-    params(Target, ReadOptions),
+    params(Target, ReadOptions, VersionQuery),
     responses(
         (status = 200, description = "The nodes that store the body, and grants", body = ReadPlan),
         BadRequest, NoSuchObject, NotThisNode, ReadFaults,
@@ -165,13 +167,16 @@ pub(in crate::rest) async fn read(
     axum::Extension(caller): axum::Extension<Caller>,
     Target { bucket, key }: Target,
     Query(options): Query<ReadOptions>,
+    Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
+    let version = version.id()?;
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version))
         .await?;
     let found = opened.object().get(WantedBodies::Newest).await?;
+    let shown_version = opened.object().shown_version(found.version);
     let bucket = opened.bucket;
     // A grant cannot decrypt chunks, so an encrypted object must be read through one node.
     let (sibling, manifest) = (&found.sibling, found.manifest()?.filter(|_| !found.is_sealed()));
@@ -185,16 +190,23 @@ pub(in crate::rest) async fn read(
         expires_ms: expires_ms(options.expires_s),
     };
     let page = match &manifest {
-        Some(manifest) => page(&granting, &mut nodes, sibling.dot, manifest, options.from)?,
+        Some(manifest) => page(
+            &granting,
+            &mut nodes,
+            (&found, version.is_some()),
+            manifest,
+            options.from,
+        )?,
         None => ReadPage::default(),
     };
     Ok(SortedJson(ReadPlan {
         status: Success::Success,
         bucket: bucket.name.clone(),
+        version_id: shown_version.map(|id| id.to_string()),
         dot: dot_text(sibling.dot),
         etag: sibling.content.etag.clone(),
         size: sibling.content.size,
-        modified: time(sibling.dot.tick.millis()),
+        modified: time(sibling.modified_ms()),
         headers: holdfast_s3::model::object_headers::shown(&sibling.content.headers),
         siblings: found.sibling_count,
         direct: manifest.is_some(),
@@ -215,7 +227,7 @@ struct ReadPage {
 fn page(
     granting: &GrantIssuer<'_>,
     nodes: &mut NodeTable<'_>,
-    dot: Dot,
+    (found, is_named): (&FoundObject, bool),
     manifest: &Manifest,
     from: u64,
 ) -> ApiResult<ReadPage> {
@@ -254,7 +266,12 @@ fn page(
             chunk_bytes: part.chunk_bytes,
             crc64nvme: crc.map(|(_, value)| value.clone()),
             homes,
-            grant: granting.seal(GrantedOperation::Read { dot, part })?,
+            grant: granting.seal(GrantedOperation::Read {
+                version: found.version,
+                is_named,
+                dot: found.sibling.dot,
+                part,
+            })?,
         });
     }
     Ok(page)

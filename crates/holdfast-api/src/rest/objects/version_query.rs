@@ -1,0 +1,42 @@
+//! The query parameters that name a version, a time, or the bypass of a lock. Many routes share them.
+
+use holdfast_core::types::ids::VersionId;
+use holdfast_s3::encoding::time::parse_iso_date_ms;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::problem::{ApiResult, Problem};
+use crate::validation::object::version_of;
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct VersionQuery {
+    /// This version of the object. Default: the current one
+    #[param(pattern = "^(null|[0-9a-f]{32})$")]
+    version_id: Option<String>,
+}
+
+impl VersionQuery {
+    pub(crate) fn id(&self) -> ApiResult<Option<VersionId>> {
+        version_of(self.version_id.as_deref())
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BypassQuery {
+    /// Override a retention in the mode `governance`. It has no effect without the right
+    /// `s3:BypassGovernanceRetention`
+    #[serde(default)]
+    pub(crate) bypass_governance: bool,
+}
+
+/// Reads the time in the input `name`, as Unix milliseconds.
+pub(crate) fn time_of(name: &str, text: &str) -> ApiResult<u64> {
+    parse_iso_date_ms(text).ok_or_else(|| {
+        Problem::bad_request(
+            format!("`{name}` is not a time with a zone"),
+            "write it as in RFC 3339, such as 2026-03-01T14:30:00Z; in a query, write + as %2B",
+        )
+    })
+}

@@ -1,0 +1,255 @@
+//! What REST and gRPC share about versions: they read and change the versioning of a bucket and the lock of a
+//! version here, where the client's rights are judged.
+
+use std::sync::Arc;
+
+use holdfast_client::types::status::Success;
+use holdfast_client::types::versions::{
+    DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningChange, VersioningJson, VersioningState,
+};
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::lock::{DefaultRetention, Lock, Retention, RetentionMode, RetentionPeriod};
+use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets::versioning::{self, change_versioning};
+use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days};
+use http::StatusCode;
+use serde_json::Value;
+
+use crate::problem::{ApiResult, Problem};
+
+pub(crate) const fn mode_json(mode: RetentionMode) -> RetentionModeJson {
+    match mode {
+        RetentionMode::Governance => RetentionModeJson::Governance,
+        RetentionMode::Compliance => RetentionModeJson::Compliance,
+    }
+}
+
+pub(crate) const fn mode_of(mode: RetentionModeJson) -> RetentionMode {
+    match mode {
+        RetentionModeJson::Governance => RetentionMode::Governance,
+        RetentionModeJson::Compliance => RetentionMode::Compliance,
+    }
+}
+
+pub(crate) fn settings_of(bucket: &Bucket) -> VersioningJson {
+    let default_retention = bucket.versions.default_retention.map(|retention| {
+        let (days, years) = match retention.period {
+            RetentionPeriod::Days(days) => (Some(days), None),
+            RetentionPeriod::Years(years) => (None, Some(years)),
+        };
+        let mode = mode_json(retention.mode);
+        DefaultRetentionJson { mode, days, years }
+    });
+    VersioningJson {
+        versioning: match bucket.settings.versioning {
+            Versioning::Off => VersioningState::Off,
+            Versioning::Enabled | Versioning::Locked => VersioningState::Enabled,
+            Versioning::Suspended => VersioningState::Suspended,
+        },
+        object_lock: bucket.settings.versioning == Versioning::Locked,
+        default_retention,
+    }
+}
+
+pub(crate) async fn read_settings(backend: &Backend, caller: &Caller, name: &str) -> ApiResult<VersioningAnswer> {
+    let wanted = WantedAction::on_bucket("GetBucketVersioning");
+    let bucket = backend.bucket(caller, name, wanted).await?;
+    let wanted = WantedAction::on_bucket(LIFECYCLE.get_action);
+    let rules = match backend.bucket(caller, name, wanted).await {
+        Ok(_) => lifecycle_of(backend, &bucket).await?,
+        Err(_) => Value::Null,
+    };
+    Ok(answer(&bucket, &rules))
+}
+
+fn answer(bucket: &Bucket, rules: &Value) -> VersioningAnswer {
+    VersioningAnswer {
+        status: Success::Success,
+        settings: settings_of(bucket),
+        keep_versions_days: kept_versions_days(rules, "").and_then(|days| days.try_into().ok()),
+    }
+}
+
+async fn lifecycle_of(backend: &Backend, bucket: &Bucket) -> ApiResult<Value> {
+    let stored = backend.configuration_document(bucket, LIFECYCLE).await?;
+    let rules = stored.map(|stored| LIFECYCLE.json_of(&stored)).transpose()?;
+    Ok(rules.unwrap_or_default())
+}
+
+/// Everything is judged and checked before the first change.
+pub(crate) async fn change_settings(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    asked: &VersioningChange,
+) -> ApiResult<VersioningAnswer> {
+    let change = row_change(asked)?;
+    let changes_lock = change.locks || change.default_retention.is_some();
+    let mut judged = None;
+    for (is_needed, action) in [
+        (change.enabled.is_some(), "PutBucketVersioning"),
+        (changes_lock, "PutBucketObjectLockConfiguration"),
+        (asked.keep_versions_days.is_some(), LIFECYCLE.put_action),
+    ] {
+        if is_needed {
+            judged = Some(backend.bucket(caller, name, WantedAction::on_bucket(action)).await?);
+        }
+    }
+    let mut bucket: Arc<Bucket> = judged.ok_or_else(|| {
+        Problem::bad_request(
+            "the request changes nothing",
+            "set versioning, object_lock, default_retention or keep_versions_days",
+        )
+    })?;
+    let may_read_rules = backend.bucket(caller, name, WantedAction::on_bucket(LIFECYCLE.get_action));
+    let mut rules = if asked.keep_versions_days.is_some() || may_read_rules.await.is_ok() {
+        lifecycle_of(backend, &bucket).await?
+    } else {
+        Value::Null
+    };
+    let mut document = None;
+    if let Some(days) = asked.keep_versions_days {
+        keep_versions(&mut rules, "", (days > 0).then_some(days.into()));
+        let checked = (!rules.is_null()).then(|| LIFECYCLE.document_of(&rules.to_string()));
+        document = Some(checked.transpose()?);
+    }
+    let changes_row = change.enabled.is_some() || changes_lock;
+    if changes_row {
+        bucket = change_versioning(backend, &bucket, change).await?;
+    }
+    if let Some(document) = document {
+        let stored = backend.set_configuration(&bucket, LIFECYCLE, document.as_deref()).await;
+        stored.map_err(|error| match Problem::from(error) {
+            problem if changes_row => problem.with_unknown_state(),
+            problem => problem,
+        })?;
+    }
+    Ok(answer(&bucket, &rules))
+}
+
+fn row_change(asked: &VersioningChange) -> ApiResult<versioning::VersioningChange> {
+    let refuse = |message: &str, advice| Err(Problem::bad_request(message, advice));
+    if asked.object_lock == Some(false) {
+        return refuse(
+            "object lock cannot be turned off",
+            "omit object_lock; remove_default_retention stops locking new versions",
+        );
+    }
+    let default_retention = match asked.default_retention {
+        Some(_) if asked.remove_default_retention => {
+            return refuse("the default retention is both set and removed", "send one of the two");
+        }
+        Some(DefaultRetentionJson { mode, days, years }) => {
+            let period = match (days, years) {
+                (Some(days), None) => RetentionPeriod::Days(days),
+                (None, Some(years)) => RetentionPeriod::Years(years),
+                _ => return refuse("a default retention needs either days or years", "send one of the two"),
+            };
+            let mode = mode_of(mode);
+            require_confirmation(mode, asked.confirm_compliance)?;
+            Some(Some(DefaultRetention { mode, period }))
+        }
+        None => asked.remove_default_retention.then_some(None),
+    };
+    let locks = asked.object_lock.is_some() || asked.default_retention.is_some();
+    let enabled = match asked.versioning {
+        Some(VersioningState::Off) => return refuse("versioning cannot be turned off", "suspend it instead"),
+        Some(state) => Some(state == VersioningState::Enabled),
+        None => locks.then_some(true),
+    };
+    Ok(versioning::VersioningChange {
+        enabled,
+        locks,
+        default_retention,
+    })
+}
+
+fn require_confirmation(mode: RetentionMode, is_confirmed: bool) -> ApiResult<()> {
+    if mode == RetentionMode::Compliance && !is_confirmed {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "would_be_irreversible",
+            "nobody can shorten or remove a retention in the mode compliance, not even the root key",
+            "set confirm_compliance if you mean that, or use the mode governance",
+        ));
+    }
+    Ok(())
+}
+
+/// The version whose lock a request is about. Without an id it is the current one.
+#[derive(Clone, Copy)]
+pub(crate) struct LockTarget<'a> {
+    pub(crate) backend: &'a Backend,
+    pub(crate) caller: &'a Caller,
+    pub(crate) bucket: &'a str,
+    pub(crate) key: &'a str,
+    pub(crate) version: Option<VersionId>,
+}
+
+/// A change of a lock, as a client has sent it. Exactly one of the first three fields must be set.
+pub(crate) struct LockRequest {
+    pub(crate) retention: Option<Retention>,
+    pub(crate) removes_retention: bool,
+    pub(crate) legal_hold: Option<bool>,
+    pub(crate) confirms_compliance: bool,
+    pub(crate) asks_bypass: bool,
+}
+
+impl LockTarget<'_> {
+    pub(crate) async fn read(self) -> ApiResult<(VersionId, Lock)> {
+        let wanted = |action| WantedAction::on_object(action, self.key).at(self.version);
+        let opened = self
+            .backend
+            .open_object(self.caller, self.bucket, wanted("GetObjectLegalHold"));
+        opened.await?.judge(None).await?;
+        let opened = self
+            .backend
+            .open_object(self.caller, self.bucket, wanted("GetObjectRetention"));
+        Ok(opened.await?.object().lock().await?)
+    }
+
+    /// Returns the lock after the change: what was set, and of the rest what the client may read.
+    pub(crate) async fn change(self, asked: LockRequest) -> ApiResult<(VersionId, Lock)> {
+        let action = match (asked.retention, asked.removes_retention, asked.legal_hold) {
+            (Some(_), false, None) | (None, true, None) => "PutObjectRetention",
+            (None, false, Some(_)) => "PutObjectLegalHold",
+            _ => {
+                return Err(Problem::bad_request(
+                    "a change of a lock needs exactly one of retention, remove_retention and legal_hold",
+                    "send one request for each",
+                ));
+            }
+        };
+        if let Some(retention) = asked.retention {
+            require_confirmation(retention.mode, asked.confirms_compliance)?;
+        }
+        let new = Lock {
+            retention: asked.retention,
+            legal_hold: asked.legal_hold,
+            by_default: None,
+        };
+        let wanted = WantedAction {
+            lock: Some(&new),
+            ..WantedAction::on_object(action, self.key).at(self.version)
+        };
+        let opened = self.backend.open_object(self.caller, self.bucket, wanted).await?;
+        let object = opened.object().by(self.caller);
+        let version = match asked.legal_hold {
+            Some(is_on) => object.set_legal_hold(is_on).await?,
+            None => object.set_retention(asked.retention, asked.asks_bypass).await?,
+        };
+        let changed = self.backend.object(object.bucket, self.key).at(Some(version));
+        let stored = changed
+            .lock()
+            .await
+            .map_err(|error| Problem::from(error).with_unknown_state())?;
+        let mut lock = object.readable_part(self.caller, stored.1);
+        match asked.legal_hold {
+            Some(_) => lock.legal_hold = new.legal_hold,
+            None => lock.retention = new.retention,
+        }
+        Ok((version, lock))
+    }
+}

@@ -1,0 +1,164 @@
+//! The flags of `bucket set` for versioning and object lock, and their lines in its output.
+
+use clap::Args;
+use holdfast_client::types::versions::{
+    DefaultRetentionJson, RetentionModeJson, VersioningChange, VersioningJson, VersioningState,
+};
+
+use crate::commands::arguments::{DAY_S, OrOff, duration_s, or_off};
+use crate::commands::versions::lock::mode_and_time;
+use crate::commands::versions::selection::counted;
+use crate::failure::Failure;
+use crate::terminal::confirm::confirm;
+
+#[derive(Args, Debug)]
+pub struct VersioningArgs {
+    /// Keep every version of every object: on, or suspend. Suspending keeps the versions that exist
+    #[arg(long, value_name = "STATE", num_args = 0..=1, default_missing_value = "on", value_parser = state)]
+    versioning: Option<VersioningState>,
+    /// Lock each new version for a time, such as governance:30d or compliance:1y. on: allow locks, and set
+    /// none. off: new versions get no lock
+    #[arg(long, value_name = "MODE:TIME", value_parser = lock)]
+    lock: Option<OrOff<LockFlag>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LockFlag {
+    On,
+    ByDefault(DefaultRetentionJson),
+}
+
+fn state(text: &str) -> Result<VersioningState, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "on" | "enable" | "enabled" => Ok(VersioningState::Enabled),
+        "off" | "suspend" | "suspended" => Ok(VersioningState::Suspended),
+        _ => Err("write on or suspend, and name the bucket before the flag"),
+    }
+}
+
+fn lock(text: &str) -> Result<OrOff<LockFlag>, String> {
+    or_off(&text.to_ascii_lowercase(), |text| {
+        if text == "on" {
+            return Ok(LockFlag::On);
+        }
+        let (mode, time) = mode_and_time(text)?;
+        let years = time.strip_suffix('y').and_then(|count| count.parse().ok());
+        let seconds = duration_s(time).filter(|seconds| seconds.is_multiple_of(DAY_S));
+        let days = seconds.and_then(|seconds| u32::try_from(seconds / DAY_S).ok());
+        if days.or(years).is_none_or(|count| count == 0) {
+            return Err("write whole days, weeks or years after the mode, such as 90d, 2w or 1y".to_owned());
+        }
+        Ok(LockFlag::ByDefault(DefaultRetentionJson { mode, days, years }))
+    })
+}
+
+impl VersioningArgs {
+    pub const fn is_given(&self) -> bool {
+        self.versioning.is_some() || self.lock.is_some()
+    }
+
+    /// The settings after the flags.
+    pub fn applied_to(&self, before: VersioningJson) -> Result<VersioningJson, Failure> {
+        let mut after = before;
+        if let Some(OrOff(flag)) = self.lock {
+            after.object_lock |= flag.is_some();
+            after.default_retention = match flag {
+                Some(LockFlag::ByDefault(retention)) => Some(retention),
+                Some(LockFlag::On) => before.default_retention,
+                None => None,
+            };
+        }
+        after.versioning = match self.versioning {
+            Some(VersioningState::Suspended) if after.object_lock => {
+                return Err(Failure::usage(
+                    "a bucket with object lock cannot suspend versioning",
+                    "limit old versions with --keep-versions; --lock off stops locking new ones",
+                ));
+            }
+            _ if after.object_lock => VersioningState::Enabled,
+            // Suspending would change the bucket for good, and there is nothing to suspend.
+            Some(VersioningState::Suspended) if before.versioning == VersioningState::Off => VersioningState::Off,
+            state => state.unwrap_or(before.versioning),
+        };
+        Ok(after)
+    }
+}
+
+/// The request that changes only what differs, so that it needs no other rights.
+pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningChange {
+    let has_other_retention = after.default_retention != before.default_retention;
+    VersioningChange {
+        versioning: (after.versioning != before.versioning).then_some(after.versioning),
+        object_lock: (after.object_lock != before.object_lock).then_some(true),
+        default_retention: after.default_retention.filter(|_| has_other_retention),
+        remove_default_retention: has_other_retention && after.default_retention.is_none(),
+        keep_versions_days: None,
+        confirm_compliance: true,
+    }
+}
+
+/// Asks before a default retention in the mode compliance.
+pub fn confirm_compliance(bucket: &str, change: &VersioningChange) -> Result<(), Failure> {
+    match change.default_retention {
+        Some(retention) if retention.mode == RetentionModeJson::Compliance => confirm(
+            &format!(
+                "nobody can then remove a new version in hf://{bucket} for {}, not even the root key, and its \
+                 space stays in use",
+                period(retention)
+            ),
+            "try the mode governance first, which can be bypassed",
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn period(retention: DefaultRetentionJson) -> String {
+    match retention.years {
+        Some(years) => counted(years.into(), "year"),
+        None => counted(retention.days.unwrap_or_default().into(), "day"),
+    }
+}
+
+/// The lines on versioning and object lock.
+pub fn in_words(settings: VersioningJson) -> [String; 2] {
+    let versions = match settings.versioning {
+        VersioningState::Off => "off",
+        VersioningState::Enabled => "on",
+        VersioningState::Suspended => "suspended: old ones stay, new writes replace each other",
+    };
+    let lock = match settings.default_retention {
+        Some(retention) => format!(
+            "{} for {}, on each new version",
+            retention.mode.name(),
+            period(retention)
+        ),
+        None if settings.object_lock => "on, without a default retention".to_owned(),
+        None => "off".to_owned(),
+    };
+    [format!("versions {versions}"), format!("lock     {lock}")]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_retention_is_a_mode_and_whole_days_or_years() {
+        let period_of = |text| match lock(text) {
+            Ok(OrOff(Some(LockFlag::ByDefault(retention)))) => Some(period(retention)),
+            _ => None,
+        };
+        assert_eq!(period_of("Compliance:2w").as_deref(), Some("14 days"));
+        assert_eq!(period_of("governance:1y").as_deref(), Some("1 year"));
+        for text in [
+            "90d",
+            "compliance",
+            "compliance:90",
+            "compliance:1m",
+            "compliance:0y",
+            "strict:1d",
+        ] {
+            assert!(lock(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Lists and finds objects as they are now, or as they were at the time of `--at`.
+
+use holdfast_client::HfUri;
+use holdfast_client::rest::{KeySelection, RestClient};
+use holdfast_client::s3::{ListPage, ObjectEntry, S3Client};
+
+use crate::commands::connection::{RestUrlArgs, S3Args};
+use crate::commands::moment::Moment;
+use crate::failure::{Exit, Failure};
+
+/// The time from which a command reads.
+pub enum Viewpoint {
+    Now,
+    At(Moment, Box<RestClient>),
+}
+
+impl Viewpoint {
+    pub fn new(at: Option<Moment>, rest: &RestUrlArgs, s3: &S3Args) -> Result<Self, Failure> {
+        Ok(match at {
+            None => Self::Now,
+            Some(at) => Self::At(at, Box::new(rest.client(s3)?)),
+        })
+    }
+
+    /// A page of the keys that begin with `uri`. In the past, each entry names its version.
+    pub async fn list(
+        &self,
+        s3: &S3Client,
+        uri: &HfUri,
+        is_recursive: bool,
+        after: Option<&str>,
+    ) -> Result<ListPage, Failure> {
+        let (keys, delimiter) = if is_recursive {
+            (KeySelection::Prefix(&uri.key), "")
+        } else {
+            (KeySelection::Folder(&uri.key), "/")
+        };
+        match self {
+            Self::Now => Ok(s3.list_objects(uri, delimiter, after).await?),
+            Self::At(at, rest) => page_at(rest, &uri.bucket, keys, *at, after).await,
+        }
+    }
+
+    /// Adds the version that the object had then.
+    pub async fn find(&self, uri: HfUri) -> Result<HfUri, Failure> {
+        let Self::At(at, rest) = self else { return Ok(uri) };
+        let page = page_at(rest, &uri.bucket, KeySelection::Key(uri.object()?), *at, None).await?;
+        match page.entries.into_iter().next() {
+            Some(entry) => Ok(uri.with_version(entry.version)),
+            None => Err(Failure::new(
+                format!("{uri} did not exist at {at}"),
+                format!("list its versions with `holdfast history {uri}`"),
+            )
+            .exit(Exit::NotFound)),
+        }
+    }
+
+    /// The failure for a prefix without keys.
+    pub fn no_such_prefix(&self, uri: &HfUri) -> Failure {
+        let (what, flag) = match self {
+            Self::Now => (format!("no key begins with {uri}"), ""),
+            Self::At(at, _) => (format!("no key began with {uri} at {at}"), " --versions"),
+        };
+        let advice = format!("list all keys with `holdfast ls{flag} -r hf://{}`", uri.bucket);
+        Failure::new(what, advice).exit(Exit::NotFound)
+    }
+}
+
+async fn page_at(
+    rest: &RestClient,
+    bucket: &str,
+    keys: KeySelection<'_>,
+    at: Moment,
+    after: Option<&str>,
+) -> Result<ListPage, Failure> {
+    let page = rest.objects_at(bucket, keys, &at.rfc_3339(), after).await?.into_typed();
+    // An earlier release ignores the time, and lists the present.
+    if page.objects.iter().any(|object| object.version_id.is_none()) {
+        return Err(Failure::new(
+            "the server runs a release without versions",
+            "upgrade all nodes and gateways",
+        ));
+    }
+    let entries = page.objects.into_iter().map(|object| ObjectEntry {
+        key: object.key,
+        size: object.size,
+        etag: object.etag,
+        modified: object.modified,
+        version: object.version_id,
+    });
+    Ok(ListPage {
+        entries: entries.collect(),
+        prefixes: page.prefixes,
+        next: page.next,
+    })
+}
