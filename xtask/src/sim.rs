@@ -18,6 +18,8 @@ const SMOKE_SEEDS_OF_ROUNDS: u64 = 200;
 
 /// Runs in which the members change take longer, so they get one seed in so many.
 const MEMBERS_DIVISOR: u64 = 8;
+/// The same for runs with versions.
+const VERSIONS_DIVISOR: u64 = 2;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
@@ -28,7 +30,7 @@ pub fn smoke() -> Outcome {
 }
 
 /// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
-/// in which the members change.
+/// with versions, and in which the members change.
 pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
     let fewer = racing / MEMBERS_DIVISOR;
     for (kind, count) in [
@@ -36,6 +38,8 @@ pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
         ("--rounds", racing),
         ("--members", fewer),
         ("--members --rounds", fewer),
+        ("--versions", racing / VERSIONS_DIVISOR),
+        ("--members --versions", fewer),
     ] {
         let mut simulator = simulator()?;
         simulator

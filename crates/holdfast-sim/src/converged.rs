@@ -8,6 +8,8 @@ use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::registry::Registry;
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::content::Manifest;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, SYSTEM_BUCKET, UploadId};
 use holdfast_core::types::place::{Place, partition_of};
 use holdfast_core::types::record::{Record, Sibling};
@@ -22,7 +24,7 @@ use crate::checkers::{Promise, acked_kept, bodies, replaced};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::trace_text;
-use crate::truth::{KeyIx, KeyTruth};
+use crate::truth::{KeyIx, KeyTruth, WrittenObject};
 use crate::world::{Process, World};
 
 /// Checks all disks, and returns what each bucket holds.
@@ -31,18 +33,34 @@ pub fn check(world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, Obj
     let keys: Vec<(KeyIx, KeyTruth)> = monitor.truth.all_keys().map(|(key, of)| (key, of.clone())).collect();
     for (key, of) in &keys {
         if let Some(record) = check_rows(world, monitor, *key, of) {
-            check_bodies(world, monitor, of, &record);
-            let count: &mut ObjectCount = counts.entry(of.place.bucket).or_default();
-            if let Some(sibling) = record.visible() {
-                count.objects += 1;
-                count.bytes += sibling.content.size;
-            }
-            *count += record.sibling_usage();
+            let objects = record.siblings().iter().filter_map(|sibling| {
+                let write = monitor.truth.write_of(sibling.request)?;
+                Some((sibling, monitor.truth.write(write).expected.clone()))
+            });
+            let objects: Vec<_> = objects.collect();
+            check_bodies(world, monitor, (&of.place, &of.settings, &of.homes), &objects);
+            *counts.entry(of.place.bucket).or_default() += count_of(&record);
         }
     }
     for space in [Space::Uploads, Space::Parts] {
         check_side_rows(world, monitor, space);
     }
+    check_members(world, monitor);
+    counts
+}
+
+/// What a record adds to the count of its bucket.
+pub(crate) fn count_of(record: &Record) -> ObjectCount {
+    let mut count = record.sibling_usage();
+    if let Some(sibling) = record.visible() {
+        count.objects += 1;
+        count.bytes += sibling.content.size;
+    }
+    count
+}
+
+/// Checks what each member must have in order by itself.
+pub(crate) fn check_members(world: &mut World, monitor: &mut Monitor) {
     for member in world.present() {
         check_counts(world, monitor, member);
         check_registry(world, monitor, member);
@@ -50,7 +68,6 @@ pub fn check(world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, Obj
         check_fingerprints(world, monitor, member);
         check_load(world, monitor, member);
     }
-    counts
 }
 
 fn violated(world: &World, monitor: &mut Monitor, what: String) {
@@ -62,18 +79,18 @@ fn number_of(world: &World, node: NodeId) -> usize {
 }
 
 /// The record that all homes hold.
-fn check_rows(world: &World, monitor: &mut Monitor, key: KeyIx, of: &KeyTruth) -> Option<Record> {
-    let row_key = of.place.row_key();
+pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place, homes: &[NodeId]) -> Option<Record> {
+    let row_key = place.row_key();
     let mut first: Option<(usize, Record)> = None;
     for (member, id) in world.ids.iter().enumerate() {
         let row = world.members[member].disk.get(Space::Rows, &row_key).ok().flatten();
         let record = row.and_then(|row| decode_row(row).ok()).map(|(_, record)| record);
-        if !of.homes.contains(id) {
+        if !homes.contains(id) {
             if record.is_some() {
                 violated(
                     world,
                     monitor,
-                    format!("n{member} holds {:?}, but is no home of it", of.place.key),
+                    format!("n{member} holds {:?}, but is no home of it", place.key),
                 );
             }
             continue;
@@ -84,13 +101,17 @@ fn check_rows(world: &World, monitor: &mut Monitor, key: KeyIx, of: &KeyTruth) -
             None => first = Some((member, record)),
             Some((other, known)) if *known != record => {
                 let (ours, theirs) = (describe(&record), describe(known));
-                let what = format!("n{member} holds {ours} of {:?}, n{other} holds {theirs}", of.place.key);
+                let what = format!("n{member} holds {ours} of {:?}, n{other} holds {theirs}", place.key);
                 violated(world, monitor, what);
             }
             Some(_) => {}
         }
     }
-    let (_, record) = first?;
+    first.map(|(_, record)| record)
+}
+
+fn check_rows(world: &World, monitor: &mut Monitor, key: KeyIx, of: &KeyTruth) -> Option<Record> {
+    let record = agreed_record(world, monitor, &of.place, &of.homes)?;
     let found = acked_kept::check_record(&monitor.truth, key, world.now_us, &record, AckScope::All);
     monitor.report(world.now_us, Promise::AckedKept, found);
     let found = replaced::check_record(&monitor.truth, key, world.now_us, &record);
@@ -106,36 +127,42 @@ fn describe(record: &Record) -> String {
     )
 }
 
-fn check_bodies(world: &mut World, monitor: &mut Monitor, of: &KeyTruth, record: &Record) {
-    for home in &of.homes {
+/// Checks the bodies of a record's siblings, each given with what its client wrote.
+pub(crate) fn check_bodies(
+    world: &mut World,
+    monitor: &mut Monitor,
+    (place, settings, homes): (&Place, &BucketSettings, &[NodeId]),
+    objects: &[(&Sibling, WrittenObject)],
+) {
+    for home in homes {
         let member = number_of(world, *home);
-        for sibling in record.siblings() {
+        for (sibling, object) in objects {
             let row = world.members[member]
                 .disk
-                .get(Space::Bodies, &of.place.body_key(sibling.dot))
+                .get(Space::Bodies, &place.body_key(sibling.dot))
                 .ok()
                 .flatten();
-            if let Some(what) = bodies::check_body_row(&monitor.truth, sibling, row.as_ref()) {
+            if let Some(what) = bodies::check_body(object, sibling, row.as_ref()) {
                 violated(world, monitor, format!("n{member}: {what}"));
             }
         }
-        let prefix = of.place.row_key();
+        let prefix = place.row_key();
         let end = holdfast_core::types::place::after_prefix(prefix.clone());
         let bodies = world.members[member].disk.store.rows(Space::Bodies);
         let kept = bodies
             .filter(|(key, _)| *key >= prefix.as_slice() && *key < end.as_slice())
             .count();
-        let expected = record.siblings().iter().filter(|sibling| has_body(sibling)).count();
+        let expected = objects.iter().filter(|(sibling, _)| has_body(sibling)).count();
         if kept != expected {
             let what = format!(
                 "n{member} has {kept} body rows of {:?}, but {expected} live siblings",
-                of.place.key
+                place.key
             );
             violated(world, monitor, what);
         }
     }
-    for sibling in record.siblings() {
-        check_chunks(world, monitor, of, sibling);
+    for manifest in objects.iter().filter_map(|(_, object)| object.manifest.as_ref()) {
+        check_chunks(world, monitor, place, settings, manifest);
     }
 }
 
@@ -143,13 +170,13 @@ fn has_body(sibling: &Sibling) -> bool {
     sibling.content.body != holdfast_core::types::content::BodyForm::Empty
 }
 
-fn check_chunks(world: &mut World, monitor: &mut Monitor, of: &KeyTruth, sibling: &Sibling) {
-    let Some(write) = monitor.truth.write_of(sibling.request) else {
-        return;
-    };
-    let Some(manifest) = monitor.truth.write(write).expected.manifest.clone() else {
-        return;
-    };
+fn check_chunks(
+    world: &mut World,
+    monitor: &mut Monitor,
+    place: &Place,
+    settings: &BucketSettings,
+    manifest: &Manifest,
+) {
     for part in &manifest.parts {
         let chunks = part.size.div_ceil(u64::from(part.chunk_bytes)) as u32;
         for index in 0..chunks {
@@ -157,13 +184,13 @@ fn check_chunks(world: &mut World, monitor: &mut Monitor, of: &KeyTruth, sibling
             let length = (part.size - u64::from(index) * u64::from(part.chunk_bytes)).min(u64::from(part.chunk_bytes));
             let expected = bodies::bytes_of(part.id.0, index, length as usize);
             let partition = partition_of(chunk_position(id), world.layout.partition_bits());
-            let homes: Vec<NodeId> = world.layout.homes(partition, of.settings.copies()).collect();
+            let homes: Vec<NodeId> = world.layout.homes(partition, settings.copies()).collect();
             for home in homes {
                 let member = number_of(world, home);
                 let found = read_chunk(world, member, partition, id, length as u32);
                 if found.as_ref() != Some(&expected) {
                     let found = found.map(|bytes| bytes.len());
-                    let what = format!("n{member} has {found:?} bytes of chunk {id:?} of {:?}", of.place.key);
+                    let what = format!("n{member} has {found:?} bytes of chunk {id:?} of {:?}", place.key);
                     violated(world, monitor, what);
                 }
             }
@@ -269,7 +296,7 @@ fn check_load(world: &World, monitor: &mut Monitor, member: usize) {
 
 /// No hint is left (rule H3).
 fn check_hints(world: &World, monitor: &mut Monitor, member: usize) {
-    for space in [Space::Hints, Space::HintBodies, Space::ChunkHints] {
+    for space in [Space::Hints, Space::HintBodies, Space::HintVersions, Space::ChunkHints] {
         let left = world.members[member].disk.store.rows(space).count();
         if left > 0 {
             violated(

@@ -163,6 +163,28 @@ pub enum Situation {
     RemovedReturned,
     /// A node found itself outside the layout, and stopped.
     NodesLeft,
+    /// Acknowledged writes of a run with versions, by their kind.
+    VersionsWritten,
+    NullVersionsWritten,
+    MarkersWritten,
+    VersionsRemoved,
+    VersionsExpired,
+    VersionsAmended,
+    /// A version that had been locked was removed.
+    LocksEnded,
+    /// A lock forbade a removal or an amendment.
+    LocksObeyed,
+    /// A version was written again with another tick (rule V3).
+    VersionsLifted,
+    /// Entries of listings that were checked.
+    VersionsListed,
+    VersioningChanged,
+    /// A write was refused because the bucket's versioning had changed (rule V4).
+    SettingsRefused,
+    /// A home collected the record of a removed version (rule V10).
+    RemovalsForgotten,
+    /// A row of the index of versions rotted.
+    IndexRotted,
 }
 
 impl Situation {
@@ -283,8 +305,42 @@ impl Situation {
         Self::NodesLeft,
     ];
 
+    /// What runs with versions must meet.
+    pub const OF_VERSIONS: [Self; 30] = [
+        Self::Operations,
+        Self::Faults,
+        Self::PowerCuts,
+        Self::DisksFilled,
+        Self::GatewayHandedOn,
+        Self::WireRoundTrips,
+        Self::SloppyAcks,
+        Self::SloppyReads,
+        Self::ReadsAnswered,
+        Self::StrictReads,
+        Self::PageContinued,
+        Self::UploadsCompleted,
+        Self::ChunksForgotten,
+        Self::RoundsWon,
+        Self::ConditionsUnmet,
+        Self::BucketsDeleted,
+        Self::VersionsWritten,
+        Self::NullVersionsWritten,
+        Self::MarkersWritten,
+        Self::VersionsRemoved,
+        Self::VersionsExpired,
+        Self::VersionsAmended,
+        Self::LocksEnded,
+        Self::LocksObeyed,
+        Self::VersionsLifted,
+        Self::VersionsListed,
+        Self::VersioningChanged,
+        Self::SettingsRefused,
+        Self::RemovalsForgotten,
+        Self::IndexRotted,
+    ];
+
     /// One more than the number of the last situation.
-    const COUNT: usize = Self::NodesLeft as usize + 1;
+    const COUNT: usize = Self::IndexRotted as usize + 1;
 }
 
 /// How often each situation was met.

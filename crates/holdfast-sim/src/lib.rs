@@ -24,10 +24,12 @@ pub mod world;
 
 // Layer: what drives and inspects a world.
 pub mod chord;
+mod clients;
 mod converged;
 mod rounds;
 pub mod seed;
 pub mod traffic;
+mod versions;
 pub mod workload;
 
 // Layer: running seeds.

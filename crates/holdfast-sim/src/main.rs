@@ -30,7 +30,8 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
                                                                       the trace hash of each
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
        cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
-       cargo xtask sim --members [--rounds] --seeds N | --seed S      the same while operators change the members
+       cargo xtask sim --versions --seeds N | --seed S                the same with buckets that have versions and locks
+       cargo xtask sim --members [--rounds | --versions] --seeds N    the same while operators change the members
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -146,6 +147,7 @@ fn jobs(arguments: &Arguments) -> Result<usize, UsageError> {
 fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageError> {
     let options = RunOptions {
         rounds: arguments.flag("--rounds"),
+        versions: arguments.flag("--versions"),
         members: arguments.flag("--members"),
         planted: arguments.value("--planted-fault").map(fault).transpose()?,
         ..RunOptions::default()
@@ -201,6 +203,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         planted,
         detail,
         rounds: arguments.flag("--rounds") || usual.rounds,
+        versions: arguments.flag("--versions") || usual.versions,
         members: arguments.flag("--members") || usual.members,
         ..RunOptions::default()
     };
@@ -217,7 +220,13 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
 }
 
 fn all_faults() -> Vec<Planted> {
-    [&Planted::ALL[..], &Planted::OF_ROUNDS, &Planted::OF_MEMBERS].concat()
+    [
+        &Planted::ALL[..],
+        &Planted::OF_ROUNDS,
+        &Planted::OF_MEMBERS,
+        &Planted::OF_VERSIONS,
+    ]
+    .concat()
 }
 
 fn fault(name: &str) -> Result<Planted, UsageError> {
@@ -296,7 +305,11 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 }
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
-    let kind = if options.rounds { " --rounds" } else { "" };
+    let kind = match (options.versions, options.rounds) {
+        (true, _) => " --versions",
+        (false, true) => " --rounds",
+        (false, false) => "",
+    };
     let members = if options.members { " --members" } else { "" };
     format!("cargo xtask sim{members}{kind} --seed {seed} --trace")
 }

@@ -14,11 +14,14 @@ use holdfast_core::wire::request::PutOutcome;
 
 use crate::checkers::chosen::ChosenSiblings;
 use crate::checkers::layouts::ChosenLayouts;
-use crate::checkers::{Promise, Violation, contexts, dots, durable, forgotten, lives, replaced, retries, uploads};
+use crate::checkers::{
+    Promise, Violation, contexts, dots, durable, forgotten, lives, replaced, retries, uploads, versions,
+};
 use crate::coverage::{Coverage, Situation};
 use crate::observation::{Cause, RowChange};
 use crate::trace::Trace;
 use crate::trace_text;
+use crate::truth::versions::VersionsTruth;
 use crate::truth::{KeyIx, NodeIx, Truth, WriteIx, copies_of};
 
 /// Further violations of a seed are not reported. The first ones matter.
@@ -30,6 +33,8 @@ pub struct Monitor {
     pub truth: Truth,
     /// In a run of rounds, this judges rows in place of `truth`.
     pub chosen: Option<ChosenSiblings>,
+    /// In a run with versions, this does.
+    pub versions: Option<VersionsTruth>,
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,
     pub trace: Trace,
@@ -48,6 +53,7 @@ impl Monitor {
         Self {
             truth: Truth::new(nodes),
             chosen: None,
+            versions: None,
             layouts: ChosenLayouts::default(),
             coverage: Coverage::default(),
             trace,
@@ -133,6 +139,16 @@ impl Monitor {
         if change.space == Space::Uploads {
             return self.upload_written(now_us, node, change);
         }
+        if let Some(truth) = &mut self.versions {
+            if let Err((promise, what)) = versions::check_row(truth, &mut self.coverage, change) {
+                self.violated(now_us, promise, format!("on n{}: {what}", node.0));
+            }
+            return;
+        }
+        self.record_written(now_us, node, actor, cause, change);
+    }
+
+    fn record_written(&mut self, now_us: u64, node: NodeIx, actor: ActorId, cause: Cause, change: &RowChange) {
         let Some(key) = self.truth.key_of_row(&change.key) else {
             let what = format!("n{} wrote a row that no client asked for: {:02x?}", node.0, change.key);
             return self.violated(now_us, Promise::OneDotOneValue, what);

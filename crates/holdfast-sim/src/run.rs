@@ -5,12 +5,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::checkers::membership::DEAD_WITHIN_US;
 use crate::checkers::{Promise, Violation};
-use crate::converged;
+use crate::clients::Clients;
 use crate::coverage::{Coverage, Situation};
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, SeedPlan, layout};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
+use crate::truth::versions::VersionsTruth;
+use crate::versions::VersionClients;
 use crate::workload::Workload;
 use crate::world::{World, WorldStep};
 
@@ -54,7 +56,7 @@ const EVENTS_MAX: u64 = 20_000_000;
 #[must_use]
 pub fn run(seed: u64, options: RunOptions) -> SeedReport {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        if options.rounds {
+        if options.rounds && !options.versions {
             crate::rounds::run(seed, options)
         } else {
             Run::new(seed, options).into_report()
@@ -84,7 +86,7 @@ struct Run {
     seed: u64,
     plan: SeedPlan,
     world: World,
-    workload: Workload,
+    workload: Box<dyn Clients>,
     monitor: Monitor,
     stop_at_violation: bool,
 }
@@ -94,8 +96,13 @@ impl Run {
         let plan = options.plan(seed);
         let layout = layout(plan.members, plan.partition_bits);
         let world = World::new(&plan, layout, options.planted);
-        let workload = Workload::new(&plan);
+        let workload: Box<dyn Clients> = if options.versions {
+            Box::new(VersionClients::new(&plan, options.planted))
+        } else {
+            Box::new(Workload::new(&plan))
+        };
         let mut monitor = Monitor::new(plan.machines(), Trace::new(options.detail));
+        monitor.versions = options.versions.then(VersionsTruth::default);
         monitor.trace.line(0, || format!("{plan:?}"));
         Self {
             seed,
@@ -177,8 +184,8 @@ impl Run {
         }
         self.heal_rot();
         self.forget();
-        let expected = converged::check(&mut self.world, &mut self.monitor);
-        for (bucket, counted) in &self.workload.counts {
+        let expected = self.workload.check_disks(&mut self.world, &mut self.monitor);
+        for (bucket, counted) in self.workload.counts() {
             let expected = expected.get(bucket).copied().unwrap_or_default();
             if *counted != expected {
                 let what = format!("bucket {bucket} is counted as {counted:?}, but holds {expected:?}");

@@ -13,6 +13,8 @@ pub struct RunOptions {
     pub detail: TraceDetail,
     /// Run the clients that race with conditional writes.
     pub rounds: bool,
+    /// Run the clients of buckets with versions, whatever `rounds` says.
+    pub versions: bool,
     /// Change the members during the run.
     pub members: bool,
     /// Run only the safety phase, and only until the first violation.
@@ -26,6 +28,7 @@ impl RunOptions {
         Self {
             planted: Some(fault),
             rounds: Planted::OF_ROUNDS.contains(&fault),
+            versions: Planted::OF_VERSIONS.contains(&fault),
             members: Planted::OF_MEMBERS.contains(&fault),
             ..Self::default()
         }
@@ -33,13 +36,20 @@ impl RunOptions {
 
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
         let plan = SeedPlan::draw(seed);
-        if self.members { plan.with_changes() } else { plan }
+        let mut plan = if self.members { plan.with_changes() } else { plan };
+        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions) {
+            // Operators cannot lower a lock bucket below three copies (rule V8).
+            changes.copies_min = changes.copies_min.map(|n| n.max(3));
+        }
+        plan
     }
 
     /// The situations that many such runs must meet.
     pub const fn situations(self) -> &'static [Situation] {
         if self.members {
             &Situation::OF_MEMBERS
+        } else if self.versions {
+            &Situation::OF_VERSIONS
         } else if self.rounds {
             &Situation::OF_ROUNDS
         } else {

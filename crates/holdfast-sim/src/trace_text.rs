@@ -4,12 +4,13 @@ use std::fmt::{self, Display};
 
 use holdfast_core::layout::Layout;
 use holdfast_core::node::Input;
+use holdfast_core::types::content::Revision;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{Dot, Tick};
+use holdfast_core::types::ids::{Dot, Tick, VersionId};
 use holdfast_core::types::record::Record;
-use holdfast_core::wire::message::{Envelope, Message, ReadResult, ShardRows, WritePurpose};
+use holdfast_core::wire::message::{Envelope, Message, ReadResult, ShardRows, VersionsHeld, WritePurpose};
 use holdfast_core::wire::request::{Answer, ClientRequest, PageEntry, PutValue, Request, UploadStep};
-use holdfast_core::wire::round_message::RoundRequest;
+use holdfast_core::wire::round_message::{Proposal, RoundRequest};
 
 use crate::truth::EPOCH_MS;
 
@@ -34,15 +35,53 @@ pub fn tick(tick: Tick) -> impl Display {
     fmt::from_fn(move |f| write!(f, "{}.{}", tick.millis() as i64 - EPOCH_MS as i64, tick.0 & 0xffff))
 }
 
+/// The first digits of an id. The null version is not named.
+fn version(id: VersionId) -> String {
+    if id.is_null() {
+        String::new()
+    } else {
+        format!("v{:08x} ", id.0 >> 96)
+    }
+}
+
+fn held(held: &VersionsHeld) -> String {
+    let records: Vec<String> = held.copies.iter().map(|copy| show(&copy.record)).collect();
+    format!("{} up to {}", records.join(" "), tick(held.highest))
+}
+
+fn proposed(proposal: &Proposal) -> String {
+    let versions = proposal.versions.iter().map(|copy| show(&copy.record));
+    [record(&proposal.copy.record)]
+        .into_iter()
+        .chain(versions)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
 /// The dots of a record, for messages.
 #[must_use]
 pub fn show(record: &Record) -> String {
     let dots: Vec<String> = record
         .siblings()
         .iter()
-        .map(|sibling| name(sibling.dot).to_string())
+        .map(|sibling| {
+            let (content, revision) = (&sibling.content, sibling.content.revision);
+            let kind = if content.is_marker() {
+                " marker"
+            } else if content.is_deletion() {
+                " deleted"
+            } else {
+                ""
+            };
+            let revision = if revision == Revision::default() {
+                String::new()
+            } else {
+                format!(" {revision:?}")
+            };
+            format!("{}{kind}{revision}", name(sibling.dot))
+        })
         .collect();
-    format!("[{}]", dots.join(", "))
+    format!("{}[{}]", version(record.version()), dots.join(", "))
 }
 
 #[must_use]
@@ -125,7 +164,10 @@ pub fn envelope(envelope: &Envelope) -> String {
                 .beyond
                 .as_ref()
                 .map_or_else(String::new, |beyond| format!(" BEYOND {}", context(beyond)));
-            format!("written {:x} {}{beyond}", op.0, context(&written.context))
+            let higher = written
+                .higher
+                .map_or_else(String::new, |higher| format!(" BELOW {}", tick(higher)));
+            format!("written {:x} {}{beyond}{higher}", op.0, context(&written.context))
         }
         Message::Read { op, place, .. } => format!("read {:x} {:?}", op.0, place.key),
         Message::ReadReply {
@@ -134,6 +176,10 @@ pub fn envelope(envelope: &Envelope) -> String {
         } => {
             format!("has {:x} {}", op.0, record(&copy.record))
         }
+        Message::ReadReply {
+            op,
+            result: Ok(ReadResult::Versions(versions)),
+        } => format!("has {:x} {}", op.0, held(versions)),
         Message::Forward {
             op,
             granted_up_to,
@@ -156,6 +202,7 @@ pub fn envelope(envelope: &Envelope) -> String {
             let shards = shards.iter().map(|shard| match shard {
                 ShardRows::Same => "same".to_owned(),
                 ShardRows::Rows { rows, end } => format!("{} rows {end:?}", rows.len()),
+                ShardRows::Versions(keys) => keys.iter().map(held).collect::<Vec<_>>().join("; "),
             });
             format!("listed {:x} {}", op.0, shards.collect::<Vec<_>>().join(", "))
         }
@@ -186,8 +233,8 @@ pub fn layout(layout: &Layout) -> String {
 fn round(ask: &RoundRequest) -> String {
     let (verb, round, value) = match ask {
         RoundRequest::Prepare { round, .. } => ("prepare", round, String::new()),
-        RoundRequest::Accept(round, proposal) => ("accept", round, record(&proposal.copy.record)),
-        RoundRequest::Commit(round, proposal) => ("commit", round, record(&proposal.copy.record)),
+        RoundRequest::Accept(round, proposal) => ("accept", round, proposed(proposal)),
+        RoundRequest::Commit(round, proposal) => ("commit", round, proposed(proposal)),
         RoundRequest::Copy(_) => return short(ask),
     };
     format!(
@@ -203,19 +250,31 @@ pub fn request(request: &ClientRequest) -> String {
     let id = format!("{:08x}", request.request.0 >> 96);
     match &request.what {
         Request::Put(put) => {
-            let verb = if put.value == PutValue::Deletion {
-                "delete"
-            } else {
-                "put"
+            let verb = match &put.value {
+                PutValue::Object { etag, headers, .. } if put.settings.versioning.has_versions() => {
+                    format!("put {etag} {:?}", headers.get(1))
+                }
+                PutValue::Object { .. } => "put".to_owned(),
+                PutValue::Deletion => "delete".to_owned(),
+                PutValue::Expiry => "expire".to_owned(),
+                PutValue::ExpiryMarker { above, .. } => format!("hide {}{}", version(above.version), name(above.dot)),
+                PutValue::Removal {
+                    version: id,
+                    bypasses_governance,
+                } => format!("remove {}(bypass: {bypasses_governance})", version(*id)),
+                PutValue::Amendment(amendment) => format!("amend {}{:?}", version(amendment.version), amendment.change),
             };
             let context = put.context.as_ref().map_or_else(|| "blind".to_owned(), context);
             let condition = put
                 .condition
                 .as_ref()
                 .map_or(context, |condition| format!("if {:?}", condition.if_match));
-            format!("{verb} {id} {:?} {condition}", put.key.key)
+            format!(
+                "{verb} {id} {:?} {condition}, versioning {:?}",
+                put.key.key, put.settings.versioning
+            )
         }
-        Request::Get(get) => format!("get {:?}", get.key.key),
+        Request::Get(get) => format!("get {}{:?}", get.version.map(version).unwrap_or_default(), get.key.key),
         Request::List(list) => {
             format!("list {:?} by {:?} after {:?}", list.prefix, list.delimiter, list.after)
         }
@@ -267,7 +326,8 @@ pub fn input(input: &Input) -> String {
 pub fn answer(answer: &Answer) -> String {
     match answer {
         Answer::Put(outcome) => format!(
-            "put {} with context {} siblings {} written {:?} pending {:?} down {:?} hinted {:?}",
+            "put {}{} with context {} siblings {} written {:?} pending {:?} down {:?} hinted {:?}",
+            version(outcome.version),
             name(outcome.dot),
             context(&outcome.context),
             outcome.siblings,
@@ -279,7 +339,7 @@ pub fn answer(answer: &Answer) -> String {
         Answer::Got(got) => format!("got {} down {:?} by {:?}", record(&got.record), got.down, got.stand_ins),
         Answer::Page(page) => {
             let names = page.entries.iter().map(|entry| match entry {
-                PageEntry::Object { key, .. } => format!("{key:?}"),
+                PageEntry::Object { key, record } => format!("{}{key:?}", version(record.version())),
                 PageEntry::CommonPrefix(prefix) => format!("{prefix:?}*"),
             });
             format!("page {} next {:?}", names.collect::<Vec<_>>().join(" "), page.next)

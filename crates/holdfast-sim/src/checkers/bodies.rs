@@ -6,13 +6,18 @@ use holdfast_core::types::content::Manifest;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::format::rows::decode_manifest;
 
-use crate::truth::Truth;
+use crate::truth::{Truth, WrittenObject};
 
 /// Checks the body row of a sibling.
 #[must_use]
 pub fn check_body_row(truth: &Truth, sibling: &Sibling, row: Option<&Bytes>) -> Option<String> {
     let write = truth.write_of(sibling.request)?;
-    let expected = &truth.write(write).expected;
+    check_body(&truth.write(write).expected, sibling, row)
+}
+
+/// Checks the body row of a sibling that stands for this object.
+#[must_use]
+pub fn check_body(expected: &WrittenObject, sibling: &Sibling, row: Option<&Bytes>) -> Option<String> {
     match (&expected.manifest, row) {
         (Some(manifest), Some(row)) => {
             let read: Option<Manifest> = decode_manifest(row).ok();

@@ -89,12 +89,22 @@ pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64) -> Option<String>
                 && place.bucket != SYSTEM_BUCKET
                 && record.is_tombstone()
                 && record.tick_max().millis() < now_ms
+                && !has_register(disks, key)
             {
-                return Some(format!("n{member} still has the tombstone of {:?}", place.key));
+                return Some(format!(
+                    "n{member} still has the tombstone of {:?}, version {}",
+                    place.key, place.version
+                ));
             }
         }
     }
     None
+}
+
+/// Whether a round has used this row, which then stays whole (rule C7). Registers belong to null versions,
+/// so the removal of any other version must go (rule V10).
+fn has_register(disks: &[&MemoryStore], row: &[u8]) -> bool {
+    disks.iter().any(|disk| disk.get(Space::Registers, row) != Ok(None))
 }
 
 /// Finds a record with more than `kept` lives, of which some left no sibling and are not the latest
@@ -106,7 +116,8 @@ pub fn check_no_old_lives(disks: &[&MemoryStore], kept: usize) -> Option<String>
             let (Some((place, _)), Ok((_, record))) = (Place::parse(key), decode_row(row)) else {
                 continue;
             };
-            if place.bucket == SYSTEM_BUCKET || record.context().len() <= kept || record.is_tombstone() {
+            let stays_whole = place.bucket == SYSTEM_BUCKET || !place.version.is_null() || has_register(disks, key);
+            if stays_whole || record.context().len() <= kept || record.is_tombstone() {
                 continue;
             }
             let lives: Vec<_> = record.context().lives().collect();

@@ -161,6 +161,7 @@ pub fn check_undisturbed(answer: &Answer, took_us: u64) -> Option<String> {
                 | WriteFault::BucketDeleting
                 | WriteFault::BucketDeleted
                 | WriteFault::NoSuchUpload
+                | WriteFault::SettingsChanged
         ),
         Answer::ReadFailed(fault) => *fault != ReadFault::NoSuchUpload,
         _ => false,

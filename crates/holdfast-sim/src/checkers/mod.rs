@@ -20,6 +20,7 @@ pub mod retries;
 #[cfg(test)]
 mod tests;
 pub mod uploads;
+pub mod versions;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Promise {
@@ -97,6 +98,20 @@ pub enum Promise {
     HandedOver,
     /// No request fails if changes of the members are the only disturbance.
     ChangesUnnoticed,
+    /// An acknowledged version is neither lost nor hidden behind an older one (rules V2, V3, V7, V9).
+    VersionsKept,
+    /// No read shows a version that was removed, or a null version that was replaced (rules V2, V10).
+    RemovedNeverReturns,
+    /// All attempts at a put make one version, which no other put touches (rule V1).
+    OnePutOneVersion,
+    /// Homes refuse a write whose settings are older than a change of versioning (rule V4).
+    StaleSettingsRefused,
+    /// A read shows the last acknowledged tags of a version, or later ones (rule V6).
+    AmendmentsKept,
+    /// A locked version stays, and its lock is not weakened, unless that lock allows it (rule V8).
+    LocksKept,
+    /// The index of versions on each disk is what its records demand.
+    IndexFits,
 }
 
 impl Promise {
@@ -116,6 +131,11 @@ impl Promise {
                 | Self::Linearizable
                 | Self::BucketsKept
                 | Self::ChangesUnnoticed
+                | Self::VersionsKept
+                | Self::RemovedNeverReturns
+                | Self::StaleSettingsRefused
+                | Self::AmendmentsKept
+                | Self::LocksKept
         )
     }
 }

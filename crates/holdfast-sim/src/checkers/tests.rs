@@ -1,15 +1,15 @@
 //! The checkers on invented histories: they find what is wrong, and accept what is right.
 
 use bytes::Bytes;
-use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::content::{BodyForm, Content, SiblingKind};
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
+use holdfast_core::types::content::{BodyForm, Content, Revision, SiblingKind};
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{ActorId, BucketId, Dot, NodeId, RequestId, Tick, UploadId};
+use holdfast_core::types::ids::{ActorId, BucketId, Dot, NodeId, RequestId, Tick, UploadId, VersionId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::encoded::EncodedRecord;
-use holdfast_core::wire::request::{List, ListOutcome, PageEntry, PutOutcome, UploadInfo, UploadState};
+use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, PutOutcome, UploadInfo, UploadState};
 
 use super::acked_kept::AckScope;
 use super::{acked_kept, contexts, dots, durable, listing, lives, replaced, uploads};
@@ -29,6 +29,7 @@ fn settings() -> BucketSettings {
         w: 2,
         sloppy: true,
         strict: false,
+        versioning: Versioning::Off,
     }
 }
 
@@ -87,6 +88,7 @@ impl History {
             etag: String::new(),
             headers: Vec::new(),
             body: BodyForm::Empty,
+            revision: Revision::default(),
         };
         self.monitor.truth.issue(key, write, dot, content.clone());
         let sibling = Sibling { dot, request, content };
@@ -113,6 +115,7 @@ impl History {
             down: Vec::new(),
             hinted: Vec::new(),
             clocks: Vec::new(),
+            version: VersionId::NULL,
         };
         self.monitor.acknowledged(now_us, made.write, &outcome);
     }
@@ -275,6 +278,7 @@ fn an_answer_needs_synced_copies_the_coordinators_among_them() {
         down: Vec::new(),
         hinted: Vec::new(),
         clocks: Vec::new(),
+        version: VersionId::NULL,
     };
     let seq = holdfast_core::types::storage::WriteSeq(1);
     for node in [NodeIx(0), NodeIx(1)] {
@@ -320,6 +324,7 @@ fn list(prefix: &str, delimiter: &str, after: &str) -> List {
         delimiter: delimiter.to_owned(),
         after: after.to_owned(),
         count_max: 3,
+        what: Listed::Objects,
     }
 }
 

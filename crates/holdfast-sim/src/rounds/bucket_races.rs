@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::node::count_orphans;
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{
+    Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
+};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::registry_change::{BucketDeletion, RegistryRow};
 use holdfast_core::wire::request::{Answer, Request};
@@ -62,6 +64,7 @@ fn bucket(name: &str, settings: BucketSettings, deletions: u32) -> Bucket {
         state: BucketState::Live,
         deletions,
         access: BucketAccess::default(),
+        versions: BucketVersions::default(),
     }
 }
 
@@ -190,6 +193,7 @@ impl BucketRaces {
             w: 2,
             sloppy: false,
             strict: false,
+            versioning: Versioning::Off,
         };
         let new = bucket(NAME, settings, deletions);
         Some((

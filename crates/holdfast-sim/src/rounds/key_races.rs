@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use holdfast_core::registry::bucket_id;
-use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::ObjectKey;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{
-    Answer, Get, List, PageEntry, Put, PutValue, Request, WantedBodies, WriteError, WriteFault,
+    Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies, WriteError, WriteFault,
 };
 
 use crate::checkers::Promise;
@@ -86,6 +86,7 @@ impl KeyRaces {
             w: n / 2 + 1,
             sloppy: !strict,
             strict,
+            versioning: Versioning::Off,
         };
         let (strict, available) = (settings("strict", true), settings("available", false));
         let keys = [(strict, "a"), (strict, "b"), (available, "lock"), (available, MIXED)];
@@ -156,6 +157,7 @@ impl KeyRaces {
                 key,
                 r,
                 bodies: WantedBodies::Newest,
+                version: None,
             }),
             Purpose::Key(KeyTask::Get(at)),
         )
@@ -168,6 +170,7 @@ impl KeyRaces {
             delimiter: String::new(),
             after: String::new(),
             count_max: 10,
+            what: Listed::Objects,
         };
         (Request::List(list), Purpose::Key(KeyTask::List))
     }

@@ -6,11 +6,13 @@
 
 use bytes::Bytes;
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, default_shards, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{
+    Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
+};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::wire::registry_change::RegistryRow;
-use holdfast_core::wire::request::{Get, List, Put, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
+use holdfast_core::wire::request::{Get, List, Listed, Put, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
 
 use super::cluster::{CountedCluster, SECOND_US};
 use crate::truth::EPOCH_MS;
@@ -51,6 +53,7 @@ impl SteadyLoad {
             w: 2,
             sloppy: true,
             strict: false,
+            versioning: Versioning::Off,
         };
         let bucket = RegistryEntry::Bucket(Bucket {
             name: BUCKET.into(),
@@ -61,6 +64,7 @@ impl SteadyLoad {
             state: BucketState::Live,
             deletions: 0,
             access: BucketAccess::default(),
+            versions: BucketVersions::default(),
         });
         let creation = RegistryRow::default().replace(system_settings(members), &bucket);
         cluster.submit(0, 0, Request::Put(creation));
@@ -102,6 +106,7 @@ impl SteadyLoad {
                 delimiter: String::new(),
                 after: String::new(),
                 count_max: KEYS_PER_PAGE,
+                what: Listed::Objects,
             }));
         }
         requests
@@ -162,6 +167,7 @@ impl SteadyLoad {
             key,
             r: None,
             bodies: WantedBodies::Newest,
+            version: None,
         })
     }
 }

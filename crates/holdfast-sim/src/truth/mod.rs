@@ -15,6 +15,7 @@
 mod durable;
 mod index_set;
 mod uploads;
+pub mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use holdfast_core::registry::{bucket_id, system_settings};
-use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, ObjectKey, SYSTEM_BUCKET};
 use holdfast_core::types::place::Place;
@@ -109,6 +109,7 @@ impl TestBuckets {
                 w: bucket.w,
                 sloppy: bucket.sloppy,
                 strict: false,
+                versioning: Versioning::Off,
             },
             keys: bucket.keys.clone(),
             style: bucket.style,

@@ -1,7 +1,7 @@
 //! Listings of objects or of open uploads, page by page, each through any node.
 
 use holdfast_core::types::ids::{ObjectKey, UploadId};
-use holdfast_core::wire::request::{Answer, List, Request, Upload, UploadStep};
+use holdfast_core::wire::request::{Answer, List, Listed, Request, Upload, UploadStep};
 
 use super::TaskContext;
 use super::buckets::TestBucket;
@@ -32,6 +32,7 @@ impl Listing {
             delimiter: delimiter.to_owned(),
             after,
             count_max: rng.spread(1, 60) as u32,
+            what: Listed::Objects,
         };
         Self {
             target,

@@ -21,6 +21,8 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request};
 
 use crate::checkers::Promise;
+use crate::clients::Clients;
+use crate::converged;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
@@ -99,8 +101,7 @@ pub struct Workload {
     phase: Phase,
     think_us_max: u64,
     probes: Vec<Task>,
-    /// The replies to the probes that count a bucket.
-    pub counts: BTreeMap<BucketId, ObjectCount>,
+    counts: BTreeMap<BucketId, ObjectCount>,
 }
 
 impl Workload {
@@ -123,104 +124,10 @@ impl Workload {
         }
     }
 
-    /// The first client begins to create the buckets.
-    pub fn begin(&mut self, world: &mut World) {
-        world.wake(ClientIx(0), 400_000);
-    }
-
-    pub fn begin_all(&mut self, world: &mut World) {
-        for client in 1..self.clients.len() {
-            world.wake(ClientIx(client), 1_000);
-        }
-    }
-
-    /// Whether all buckets are created.
-    pub fn is_working(&self) -> bool {
-        self.phase == Phase::Working
-    }
-
-    #[must_use]
-    pub fn is_idle(&self) -> bool {
-        self.clients
-            .iter()
-            .all(|client| client.task.is_none() && client.operation.is_none())
-    }
-
-    #[must_use]
-    pub fn has_probed(&self) -> bool {
-        self.probes.is_empty() && self.is_idle()
-    }
-
-    /// From now on, clients begin nothing new.
-    pub fn finish(&mut self) {
-        self.phase = Phase::Finishing;
-    }
-
-    /// From now on, every request must succeed at the first attempt: first writes, then reads of
-    /// them, through random nodes.
-    pub fn probe_writes(&mut self, world: &mut World) {
-        let buckets = self.buckets.buckets();
-        let sessions = (0..3 * world.members.len()).map(|_| {
-            let target = self.rng.pick(buckets).clone();
-            Task::Session(session::Session::writing(&mut self.rng, target))
-        });
-        self.probes = sessions.collect();
-        self.probe(world);
-    }
-
-    /// From now on, every request must succeed at the first attempt: each bucket is counted, listed
-    /// in full and read.
-    pub fn probe_reads(&mut self, world: &mut World) {
-        self.probes.clear();
-        for target in self.buckets.targets() {
-            self.probes.push(Task::Listing(Box::new(listing::Listing::in_full(
-                &mut self.rng,
-                target.clone(),
-            ))));
-            self.probes
-                .push(Task::Session(session::Session::reading(&mut self.rng, target.clone())));
-            if !target.is_system {
-                self.probes.push(Task::Count(Some(target.clone())));
-            }
-        }
-        self.probe(world);
-    }
-
     fn probe(&mut self, world: &mut World) {
         self.phase = Phase::Probing;
         for client in 0..self.clients.len() {
             world.wake(ClientIx(client), 1_000);
-        }
-    }
-
-    pub fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {
-        match event {
-            ClientEvent::Wake(client) => match self.clients[client.0].operation.take() {
-                Some(operation) if operation.token.is_none() => self.submit(client, operation, world, monitor),
-                Some(operation) => self.clients[client.0].operation = Some(operation),
-                None => self.go_on(client, None, world, monitor),
-            },
-            ClientEvent::Answer(token, answer) => {
-                let Some(client) = self.tokens.remove(&token) else {
-                    return;
-                };
-                self.answered(client, *answer, world, monitor);
-            }
-            ClientEvent::Disconnected(token, came) => {
-                let Some(client) = self.tokens.remove(&token) else {
-                    return;
-                };
-                self.unanswered(client, came == Disconnect::Broken, world, monitor);
-            }
-            ClientEvent::Timeout(token) => {
-                let Some(client) = self.tokens.remove(&token) else {
-                    return;
-                };
-                monitor.trace.line(world.now_us, || {
-                    format!("c{} gives up waiting for {}", client.0, token.0)
-                });
-                self.unanswered(client, true, world, monitor);
-            }
         }
     }
 
@@ -405,6 +312,101 @@ impl Workload {
         }
         check_answer::given_up(world.now_us, monitor, &operation);
         self.go_on(client, Some(OperationResult::GaveUp), world, monitor);
+    }
+}
+
+impl Clients for Workload {
+    fn begin(&mut self, world: &mut World) {
+        world.wake(ClientIx(0), 400_000);
+    }
+
+    fn begin_all(&mut self, world: &mut World) {
+        for client in 1..self.clients.len() {
+            world.wake(ClientIx(client), 1_000);
+        }
+    }
+
+    fn is_working(&self) -> bool {
+        self.phase == Phase::Working
+    }
+
+    fn is_idle(&self) -> bool {
+        self.clients
+            .iter()
+            .all(|client| client.task.is_none() && client.operation.is_none())
+    }
+
+    fn has_probed(&self) -> bool {
+        self.probes.is_empty() && self.is_idle()
+    }
+
+    fn finish(&mut self) {
+        self.phase = Phase::Finishing;
+    }
+
+    fn probe_writes(&mut self, world: &mut World) {
+        let buckets = self.buckets.buckets();
+        let sessions = (0..3 * world.members.len()).map(|_| {
+            let target = self.rng.pick(buckets).clone();
+            Task::Session(session::Session::writing(&mut self.rng, target))
+        });
+        self.probes = sessions.collect();
+        self.probe(world);
+    }
+
+    fn probe_reads(&mut self, world: &mut World) {
+        self.probes.clear();
+        for target in self.buckets.targets() {
+            self.probes.push(Task::Listing(Box::new(listing::Listing::in_full(
+                &mut self.rng,
+                target.clone(),
+            ))));
+            self.probes
+                .push(Task::Session(session::Session::reading(&mut self.rng, target.clone())));
+            if !target.is_system {
+                self.probes.push(Task::Count(Some(target.clone())));
+            }
+        }
+        self.probe(world);
+    }
+
+    fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {
+        match event {
+            ClientEvent::Wake(client) => match self.clients[client.0].operation.take() {
+                Some(operation) if operation.token.is_none() => self.submit(client, operation, world, monitor),
+                Some(operation) => self.clients[client.0].operation = Some(operation),
+                None => self.go_on(client, None, world, monitor),
+            },
+            ClientEvent::Answer(token, answer) => {
+                let Some(client) = self.tokens.remove(&token) else {
+                    return;
+                };
+                self.answered(client, *answer, world, monitor);
+            }
+            ClientEvent::Disconnected(token, came) => {
+                let Some(client) = self.tokens.remove(&token) else {
+                    return;
+                };
+                self.unanswered(client, came == Disconnect::Broken, world, monitor);
+            }
+            ClientEvent::Timeout(token) => {
+                let Some(client) = self.tokens.remove(&token) else {
+                    return;
+                };
+                monitor.trace.line(world.now_us, || {
+                    format!("c{} gives up waiting for {}", client.0, token.0)
+                });
+                self.unanswered(client, true, world, monitor);
+            }
+        }
+    }
+
+    fn counts(&self) -> &BTreeMap<BucketId, ObjectCount> {
+        &self.counts
+    }
+
+    fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
+        converged::check(world, monitor)
     }
 }
 

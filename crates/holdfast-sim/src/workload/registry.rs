@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::registry::{RegistryEntry, bucket_row_key};
-use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketState, Conflict, KeyState};
+use holdfast_core::types::bucket::{AccessKey, Bucket, BucketAccess, BucketState, BucketVersions, Conflict, KeyState};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::wire::format::rows::encode_entry;
 use holdfast_core::wire::request::Answer;
@@ -73,6 +73,7 @@ impl RegistryChange {
             state: BucketState::Live,
             deletions: 0,
             access: BucketAccess::default(),
+            versions: BucketVersions::default(),
         });
         let key = cx.key(&system, &bucket_row_key(&bucket.name));
         let (expected, body) = entry_object(&entry);

@@ -145,6 +145,7 @@ impl Session {
             },
             r: None,
             bodies,
+            version: None,
         };
         PlannedRequest::read(cx, Request::Get(get))
     }

@@ -298,7 +298,8 @@ impl World {
             envelope.message,
             Message::Round { .. } | Message::Read { .. } | Message::List { .. }
         );
-        if is_at_risk && monitor.chosen.is_some() && !self.healed && self.rng.per_mille(self.plan.round_loss)
+        let is_racing = monitor.chosen.is_some() || monitor.versions.is_some() && self.faults_from_us.is_some();
+        if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
             return monitor.trace.line(self.now_us, || {

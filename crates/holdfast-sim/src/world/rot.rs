@@ -31,6 +31,9 @@ const ROTTING: [(Space, [Space; 2]); 7] = [
     (Space::ChunkHints, [Space::ChunkHints; 2]),
 ];
 
+/// The spaces that a node can make again from its own records.
+const DERIVED: [Space; 2] = [Space::Versions, Space::HintVersions];
+
 /// Whether all rows of a key can be read. If both a record and its body have rotted, nothing tells
 /// which bodies the key had.
 fn is_sound(store: &MemoryStore, key: &[u8]) -> bool {
@@ -86,6 +89,8 @@ impl World {
                 self.members[victim].disk.reads.note_damage(true);
                 monitor.rotting = Some(self.ids[victim]);
                 monitor.coverage.note(Situation::Rotted);
+                let is_index = matches!(&thing, Thing::Row(space, _) if DERIVED.contains(space));
+                monitor.coverage.add(Situation::IndexRotted, is_index.into());
                 monitor
                     .trace
                     .line(self.now_us, || format!("n{victim} can no longer read {thing:?}"));
@@ -98,7 +103,7 @@ impl World {
     pub fn rotten(&self) -> Option<String> {
         let victim = self.victim();
         let store = &self.members[victim].disk.store;
-        for (space, _) in ROTTING {
+        for space in ROTTING.map(|(space, _)| space).into_iter().chain(DERIVED) {
             for (key, _) in store.rows(space) {
                 if store.get(space, key) == Err(ReadError::Corrupt) {
                     let place = Place::parse(key).map(|(place, _)| place.key);
@@ -145,6 +150,9 @@ impl World {
                     things.push(Thing::Row(space, key.to_vec()));
                 }
             }
+        }
+        for space in DERIVED {
+            things.extend(store.rows(space).map(|(key, _)| Thing::Row(space, key.to_vec())));
         }
         // A majority has what matters of these, so one machine may lose any of them.
         for space in [Space::Registers, Space::Proposals, Space::Receipts] {

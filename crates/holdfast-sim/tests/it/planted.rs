@@ -34,7 +34,14 @@ pub(crate) fn must_be_caught(fault: Planted) {
 
 #[test]
 fn every_hunted_fault_has_a_recorded_seed() {
-    for fault in [&Planted::ALL[..], &Planted::OF_ROUNDS, &Planted::OF_MEMBERS].concat() {
+    for fault in [
+        &Planted::ALL[..],
+        &Planted::OF_ROUNDS,
+        &Planted::OF_MEMBERS,
+        &Planted::OF_VERSIONS,
+    ]
+    .concat()
+    {
         assert!(recorded_seed(fault).is_some(), "{fault:?}");
     }
 }

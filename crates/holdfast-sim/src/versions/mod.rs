@@ -1,0 +1,281 @@
+//! The clients of a run with versions. They share what they have seen of a few keys, and race to put,
+//! delete, remove, amend, lock and expire them while the buckets' versioning changes.
+//!
+//! Each client sends one call at a time, through any node, and repeats a write under the same request
+//! id. Machines, faults and phases are those of [`crate::run`].
+
+mod buckets;
+mod call;
+mod disks;
+mod reads;
+mod writes;
+
+use std::collections::BTreeMap;
+
+use holdfast_core::types::ids::{BucketId, RequestId};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, StateChange, WriteFault};
+
+use crate::checkers::Promise;
+use crate::clients::Clients;
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::plan::SeedPlan;
+use crate::rng::{Rng, Stream};
+use crate::trace_text;
+use crate::truth::versions::Fate;
+use crate::world::{ClientEvent, ClientIx, Disconnect, World};
+use buckets::Buckets;
+use call::{AfterLook, Call, Task};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Preparing,
+    Working,
+    /// Clients finish their calls and begin none.
+    Finishing,
+    /// Every request must succeed at the first attempt.
+    Probing,
+}
+
+pub(crate) struct VersionClients {
+    calls: Vec<Option<Call>>,
+    /// Calls that the next free client sends.
+    planned: Vec<Call>,
+    phase: Phase,
+    rng: Rng,
+    /// Clients begin at multiples of this time, so that they meet.
+    beat_us: u64,
+    buckets: Buckets,
+    counts: BTreeMap<BucketId, ObjectCount>,
+}
+
+impl VersionClients {
+    pub(crate) fn new(plan: &SeedPlan, planted: Option<Planted>) -> Self {
+        let mut rng = Rng::new(plan.seed, Stream::Workload);
+        let buckets = Buckets::new(plan, planted, &mut rng);
+        Self {
+            calls: (0..plan.clients).map(|_| None).collect(),
+            planned: buckets.creations(),
+            phase: Phase::Preparing,
+            beat_us: rng.spread(400_000, 1_500_000),
+            buckets,
+            counts: BTreeMap::new(),
+            rng,
+        }
+    }
+
+    fn probe(&mut self, probes: Vec<Call>, world: &mut World) {
+        (self.phase, self.planned) = (Phase::Probing, probes);
+        (0..self.calls.len()).for_each(|client| world.wake(ClientIx(client), 1_000));
+    }
+
+    fn next_call(&mut self, world: &World) -> Option<Call> {
+        if self.phase == Phase::Preparing && self.planned.is_empty() {
+            self.phase = Phase::Working;
+        }
+        if self.phase != Phase::Working {
+            return self.planned.pop();
+        }
+        let (rng, at) = (&mut self.rng, &self.buckets);
+        let bucket = at.draw(rng);
+        Some(match rng.weighted(&[62, 24, 8, 6]) {
+            0 => writes::draw(rng, &at.all[bucket], world),
+            1 if !at.all[bucket].is_doomed => reads::draw_get(rng, &at.all[bucket]),
+            2 => reads::draw_listing(rng, &at.all[bucket]),
+            _ => at.draw_change(rng, bucket),
+        })
+    }
+
+    fn send(&mut self, client: usize, world: &mut World, monitor: &mut Monitor) {
+        if self.calls[client].is_none() {
+            self.calls[client] = self.next_call(world);
+        }
+        let Some(call) = self.calls[client].as_mut().filter(|call| call.token.is_none()) else {
+            return;
+        };
+        let id = *call.id.get_or_insert_with(|| RequestId(self.rng.next_u128()));
+        if call.attempts == 0 {
+            monitor.coverage.note(Situation::Operations);
+            call.begin(id, world.now_us, monitor);
+        } else {
+            monitor.coverage.note(Situation::Retries);
+        }
+        call.attempts += 1;
+        let gateway = world.gateway_number().filter(|_| self.rng.per_mille(300));
+        let member = gateway.unwrap_or_else(|| *self.rng.pick(&world.entrances()));
+        let request = ClientRequest {
+            request: id,
+            deadline_ms: 5_000,
+            what: call.what.clone(),
+        };
+        monitor.trace.mix([world.now_us, 5, client as u64, member as u64]);
+        monitor.trace.line(world.now_us, || {
+            format!(
+                "c{client} asks n{member} in {} {}",
+                self.buckets.all[call.bucket].name(),
+                trace_text::request(&request)
+            )
+        });
+        // An impatient client repeats its call while the first attempt is still running.
+        let is_impatient = self.phase == Phase::Working && !world.is_calm() && self.rng.per_mille(80);
+        let patience_us = if is_impatient {
+            self.rng.spread(1_000, 2_000_000)
+        } else {
+            6_000_000
+        };
+        call.token = Some(world.submit(member, request, None, patience_us));
+    }
+
+    /// Returns the client's next call, if the answer leads to one.
+    fn answered(&mut self, call: Call, answer: Answer, world: &World, monitor: &mut Monitor) -> Option<Call> {
+        let (now_us, rng) = (world.now_us, &mut self.rng);
+        let bucket = &mut self.buckets.all[call.bucket];
+        match (&call.task, answer) {
+            (Task::Write(_), answer) => writes::answered(call, &answer, bucket, now_us, monitor),
+            (Task::Get, Answer::Got(got)) => {
+                reads::got(&call, &got, bucket, now_us, monitor);
+                writes::after_get(rng, &call, &got, bucket, now_us).filter(|_| self.phase == Phase::Working)
+            }
+            (Task::List(_), Answer::Page(page)) => reads::listed(call, page, bucket, now_us, monitor),
+            (Task::Count, Answer::Counted(count)) => {
+                self.counts.insert(bucket.settings().id, count);
+                None
+            }
+            (_, answer) => self.buckets.answered(rng, call, answer, now_us, monitor),
+        }
+    }
+
+    /// Returns the call if the client repeats it.
+    fn failed(&mut self, call: Call, answer: Option<&Answer>, now_us: u64, monitor: &mut Monitor) -> Option<Call> {
+        let fault = match answer {
+            Some(Answer::WriteFailed(error)) => Some(&error.fault),
+            _ => None,
+        };
+        let is_stale = fault == Some(&WriteFault::SettingsChanged);
+        let is_final = is_stale
+            || matches!(
+                fault,
+                Some(
+                    WriteFault::NoSuchUpload
+                        | WriteFault::CommitDeadlinePassed
+                        | WriteFault::RequestIdReused
+                        | WriteFault::BucketDeleted
+                )
+            );
+        if self.phase == Phase::Probing && !is_stale {
+            monitor.violated(now_us, Promise::Responsive, format!("{:?} got {answer:?}", call.what));
+            return None;
+        }
+        let may_have_changed = call.may_have_changed;
+        let repeats = self.phase == Phase::Preparing || !is_final && call.attempts < 5 && self.rng.per_mille(700);
+        if let Some(write) = call.write(monitor) {
+            write.is_abandoned = may_have_changed;
+            if !repeats && !may_have_changed {
+                write.fate = Fate::Refused;
+                if !write.ranks.is_empty() {
+                    let what = format!("{} was reported as *nothing changed*, but is on a disk", write.request);
+                    monitor.violated(now_us, Promise::HonestAnswers, what);
+                }
+            }
+        }
+        if is_stale && !repeats {
+            monitor.coverage.note(Situation::SettingsRefused);
+            let (bucket, commits_again) = (call.bucket, !may_have_changed && call.write(monitor).is_some());
+            let then = if commits_again {
+                AfterLook::Commit(Box::new(call))
+            } else {
+                AfterLook::Nothing
+            };
+            return Some(self.buckets.look(bucket, then));
+        }
+        repeats.then_some(call)
+    }
+}
+
+impl Clients for VersionClients {
+    fn begin(&mut self, world: &mut World) {
+        world.wake(ClientIx(0), 400_000);
+    }
+
+    fn begin_all(&mut self, world: &mut World) {
+        (1..self.calls.len()).for_each(|client| world.wake(ClientIx(client), 1_000));
+    }
+
+    fn is_working(&self) -> bool {
+        self.phase == Phase::Working
+    }
+
+    fn is_idle(&self) -> bool {
+        self.calls.iter().all(Option::is_none)
+    }
+
+    fn has_probed(&self) -> bool {
+        self.planned.is_empty() && self.is_idle()
+    }
+
+    fn finish(&mut self) {
+        self.phase = Phase::Finishing;
+    }
+
+    fn probe_writes(&mut self, world: &mut World) {
+        let probes = self
+            .buckets
+            .lasting()
+            .map(|bucket| writes::probe(&mut self.rng, bucket))
+            .collect();
+        self.probe(probes, world);
+    }
+
+    fn probe_reads(&mut self, world: &mut World) {
+        let probes = self
+            .buckets
+            .lasting()
+            .flat_map(|bucket| reads::probes(&mut self.rng, bucket))
+            .collect();
+        self.probe(probes, world);
+    }
+
+    fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {
+        let (token, answer, may_have_changed) = match event {
+            ClientEvent::Wake(client) => return self.send(client.0, world, monitor),
+            ClientEvent::Disconnected(token, how) => (token, None, how == Disconnect::Broken),
+            ClientEvent::Timeout(token) => (token, None, true),
+            ClientEvent::Answer(token, answer) => {
+                let is_unknown = matches!(&*answer, Answer::WriteFailed(error) if error.state == StateChange::Unknown);
+                (token, Some(*answer), is_unknown)
+            }
+        };
+        let mut clients = self.calls.iter_mut().enumerate();
+        let Some((client, mut call)) =
+            clients.find_map(|(client, call)| Some((client, call.take_if(|call| call.token == Some(token))?)))
+        else {
+            return;
+        };
+        call.token = None;
+        call.may_have_changed |= may_have_changed;
+        let has_failed = |answer: &Answer| match answer {
+            Answer::WriteFailed(error) => !matches!(error.fault, WriteFault::Unmet(_)),
+            answer => matches!(answer, Answer::ReadFailed(_)),
+        };
+        self.calls[client] = match answer {
+            Some(answer) if !has_failed(&answer) => self.answered(call, answer, world, monitor),
+            answer => self.failed(call, answer.as_ref(), world.now_us, monitor),
+        };
+        let rests = self.calls[client].is_none() && self.phase == Phase::Working && self.rng.per_mille(600);
+        let pause_us = if rests {
+            self.beat_us - world.now_us % self.beat_us
+        } else {
+            0
+        };
+        world.wake(ClientIx(client), pause_us + self.rng.spread(10, 100_000));
+    }
+
+    fn counts(&self) -> &BTreeMap<BucketId, ObjectCount> {
+        &self.counts
+    }
+
+    fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
+        disks::check(&self.buckets, world, monitor)
+    }
+}
