@@ -77,8 +77,7 @@ pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> 
     match &put.value {
         PutValue::Removal { version, .. } => return *version,
         PutValue::Amendment(amendment) => return amendment.version,
-        // Jobs on several nodes may expire the same version, and then write the same marker.
-        PutValue::ExpiryMarker { above, .. } => above.write(&mut bytes),
+        PutValue::ExpiryMarker { above, .. } => return above.marker_id(),
         PutValue::Expiry => return VersionId::NULL,
         _ if !put.settings.versioning.is_enabled() => return VersionId::NULL,
         PutValue::Deletion => request.write(&mut bytes),

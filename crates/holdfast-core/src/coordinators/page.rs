@@ -368,7 +368,7 @@ mod tests {
         let fresh = of_a_home(rows(&[("a", 2, false), ("b", 1, true)]), WalkEnd::Exhausted);
         let merged = merge_walks(alloc::vec![stale, fresh], "", "");
         assert_eq!(keys(&merged), ["b"]);
-        assert_eq!(merged.differing, ["a"]);
+        assert_eq!(merged.differing, [("a".to_string(), VersionId::NULL)]);
     }
 
     #[test]

@@ -35,6 +35,7 @@ fn settings() -> crate::types::bucket::BucketSettings {
         w: 2,
         sloppy: true,
         strict: false,
+        versioning: Default::default(),
     }
 }
 
@@ -51,6 +52,7 @@ fn get() -> ClientRequest {
         key: key(),
         r: None,
         bodies: WantedBodies::None,
+        version: Default::default(),
     };
     ClientRequest {
         request: RequestId(1),

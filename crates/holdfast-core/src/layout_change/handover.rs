@@ -27,7 +27,7 @@ use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::place::bucket_of_row;
+use crate::types::place::{Place, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -437,7 +437,10 @@ impl Operation<LayoutLayer> for HandoverOp {
             }
             (Some(PageTask::Drop), ComparisonSubject::Rows(space)) => {
                 let of_offer = |offer: &Offer| load_for_moved_row(space, &offer.key, KeyRows::change(KeyChange::Drop));
-                self.offers.iter().map(of_offer).collect()
+                let rows = self.offers.iter().filter(|_| space == Space::Rows);
+                let places: Vec<Place> = rows.filter_map(|offer| Some(Place::parse(&offer.key)?.0)).collect();
+                let indexes = Load::indexes_for_changes(&places);
+                self.offers.iter().map(of_offer).fold(indexes, Load::and)
             }
             _ => Load::NONE,
         }

@@ -226,6 +226,11 @@ pub(crate) trait Step<'a> {
             || self.is_planted(Planted::RowsNotLoaded)
     }
 
+    /// From now on, no load counts as done in this input.
+    fn forget_loaded(&mut self) {
+        self.io_mut().loaded = None;
+    }
+
     /// Whether a load has waited so long that other homes should coordinate writes.
     fn is_disk_stalled(&self) -> bool {
         self.io()

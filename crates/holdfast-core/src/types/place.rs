@@ -291,6 +291,7 @@ mod tests {
             bucket: BucketId(9),
             shard: 1,
             key: key.to_string(),
+            version: Default::default(),
         }
     }
 

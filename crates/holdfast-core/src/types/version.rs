@@ -12,6 +12,14 @@ pub struct VersionRank {
 }
 
 impl VersionRank {
+    /// The id of a job's marker above this version. Jobs on several nodes may expire it, and write the same marker.
+    #[must_use]
+    pub fn marker_id(self) -> VersionId {
+        let Dot { actor, life, tick } = self.dot;
+        let dot = [actor.0, life.0, tick.0].map(u64::to_be_bytes).concat();
+        VersionId::of_bytes(&[&dot[..], &self.version.0.to_be_bytes()].concat())
+    }
+
     /// The dot of a job's marker, which sorts right above this version. With the next tick it would hide a
     /// put that has taken the same tick (rule V9).
     #[must_use]

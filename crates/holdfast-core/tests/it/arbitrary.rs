@@ -96,6 +96,7 @@ fn content() -> BoxedStrategy<Content> {
             etag,
             headers,
             body,
+            revision: Default::default(),
         })
         .boxed()
 }
@@ -211,6 +212,7 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
             w,
             sloppy,
             strict: false,
+            versioning: Default::default(),
         })
         .boxed()
 }
@@ -256,6 +258,7 @@ fn bucket() -> BoxedStrategy<RegistryEntry> {
                     state,
                     deletions,
                     access,
+                    versions: Default::default(),
                 })
             },
         )
@@ -345,6 +348,7 @@ pub fn place() -> BoxedStrategy<Place> {
             bucket: BucketId(bucket),
             shard,
             key,
+            version: Default::default(),
         })
         .boxed()
 }

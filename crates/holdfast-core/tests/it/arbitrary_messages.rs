@@ -10,7 +10,7 @@ use holdfast_core::types::storage::{ChunkHeader, Space};
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::message::{
     Comparison, ComparisonSubject, Envelope, Message, MultipartRange, MultipartRow, RangeRows, ReadResult, RecordCopy,
-    Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WritePurpose, WriteReceipt,
+    Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind, WritePurpose, WriteReceipt,
 };
 use holdfast_core::wire::request::{
     Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, PageEntry, Put, PutOutcome, PutValue, ReadChunk,
@@ -100,6 +100,7 @@ fn key_message() -> BoxedStrategy<Message> {
                 multipart,
                 purpose,
                 stands_for,
+                becomes_current: false,
             })
         },
     );
@@ -108,6 +109,7 @@ fn key_message() -> BoxedStrategy<Message> {
             context,
             beyond,
             stands_for,
+            higher: None,
         });
     let read = (op(), place(), option::of(digest()), wanted(), any::<bool>()).prop_map(
         |(op, place, known, bodies, to_merge)| Message::Read {
@@ -116,6 +118,7 @@ fn key_message() -> BoxedStrategy<Message> {
             known,
             bodies,
             to_merge,
+            versions: Default::default(),
         },
     );
     let found = prop_oneof![
@@ -178,6 +181,7 @@ fn list_message() -> BoxedStrategy<Message> {
             delimiter,
             live_max,
             rows_max,
+            kind: WalkKind::Records,
         },
     );
     let known = option::of((walk_end(), digest()));
@@ -186,6 +190,8 @@ fn list_message() -> BoxedStrategy<Message> {
         partition,
         from,
         known,
+        below: None,
+        questions: Vec::new(),
     });
     let rows = (vec((text(), encoded()), 0..3), walk_end()).prop_map(|(rows, end)| ShardRows::Rows { rows, end });
     let shards = vec(prop_oneof![Just(ShardRows::Same), rows], 0..3);
@@ -406,6 +412,7 @@ fn client_request() -> BoxedStrategy<ClientRequest> {
         key,
         r,
         bodies,
+        version: Default::default(),
     });
     let list = (settings(), text(), text(), text(), any::<u32>()).prop_map(
         |(settings, prefix, delimiter, after, count_max)| List {
@@ -414,6 +421,7 @@ fn client_request() -> BoxedStrategy<ClientRequest> {
             delimiter,
             after,
             count_max,
+            what: Default::default(),
         },
     );
     let write = (settings(), object_key(), chunk_id(), number(), bytes()).prop_map(
@@ -515,6 +523,7 @@ fn outcome() -> BoxedStrategy<PutOutcome> {
                     down,
                     hinted,
                     clocks,
+                    version: Default::default(),
                 }
             },
         )

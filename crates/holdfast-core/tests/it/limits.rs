@@ -43,8 +43,8 @@ fn numbers_have_one_form() {
 
 #[test]
 fn unknown_versions_are_named() {
-    let unknown = |what| DecodeError::UnknownVersion { what, version: 2 };
-    let bytes = [2, 0, 0, 0];
+    let unknown = |what| DecodeError::UnknownVersion { what, version: 3 };
+    let bytes = [3, 0, 0, 0];
     assert_eq!(decode_record(bytes), Err(unknown("record")));
     assert_eq!(decode_row(bytes), Err(unknown("row")));
     assert_eq!(row_digest(&bytes), Err(unknown("row")));
@@ -63,11 +63,11 @@ fn unknown_versions_are_named() {
 fn a_row_with_a_record_of_a_later_version_still_has_a_digest() {
     // Digests compare bytes, so only reading the record needs to know its version.
     let mut row = encode_row(samples::local(), &samples::plain_record()).to_vec();
-    row[17] = 2;
+    row[17] = 3;
     assert!(row_digest(&row).is_ok());
     let unknown = DecodeError::UnknownVersion {
         what: "record",
-        version: 2,
+        version: 3,
     };
     assert_eq!(decode_row(row), Err(unknown));
 }

@@ -12,3 +12,5 @@ mod round_trip;
 mod rows;
 mod samples;
 mod timings;
+mod version_merge;
+mod version_samples;

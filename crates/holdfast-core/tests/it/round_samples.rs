@@ -32,6 +32,7 @@ fn receipts() -> Vec<Receipt> {
             request: RequestId(0x1d),
             fingerprint: 0xf1f2,
             outcome,
+            version: Default::default(),
         })
         .into()
 }
@@ -60,6 +61,7 @@ pub fn proposal() -> Proposal {
         copy: copy(),
         receipts: receipts(),
         uploads: vec![multipart_row()],
+        versions: Default::default(),
     }
 }
 
@@ -99,6 +101,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         acceptor: held(),
         record: ReadResult::Same,
         receipts: receipts(),
+        versions: Default::default(),
     };
     let page = AcceptorPage {
         states: vec![(place(), Some(held())), (place(), None)],
@@ -113,6 +116,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                 known: Some(Digest([7; 16])),
                 requests: vec![RequestId(1)],
                 adds_data: true,
+                versions: Default::default(),
             }),
         ),
         ("round-accept", ask(RoundRequest::Accept(round(), proposal()))),

@@ -11,7 +11,7 @@ use holdfast_core::wire::format::rows::{
     encode_entry_with, encode_manifest, encode_part, encode_upload,
 };
 
-use crate::{layout_samples, round_samples, samples};
+use crate::{layout_samples, round_samples, samples, version_samples};
 
 /// Reads bytes, and writes the value again.
 pub type Rewrite = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
@@ -80,6 +80,22 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
         versioned("register", &round_samples::acceptor_state()),
         versioned("proposal", &round_samples::proposal()),
         versioned("receipt", &round_samples::receipt_row()),
+        versioned("versions-newest", &version_samples::newest_row()),
+        versioned("versions-proposal", &version_samples::proposal()),
+        (
+            |bytes| decode_row(bytes).map(|(local, record)| encode_row(local, &record).to_vec()),
+            vec![(
+                "row-version",
+                encode_row(samples::local(), &version_samples::version()).to_vec(),
+            )],
+        ),
+        (
+            |bytes| decode_entry_row(bytes).map(|row| encode_entry_with(&row.entry, &row.extensions)),
+            vec![(
+                "entry-bucket-versions",
+                encode_entry_with(&version_samples::lock_bucket(), &[]),
+            )],
+        ),
         versioned("layout-settled", &layout_samples::settled()),
         versioned("layout-joint", &layout_samples::joint()),
         versioned(

@@ -25,7 +25,7 @@ use holdfast_core::wire::format::record::RowLocal;
 use holdfast_core::wire::format::rows::{EntryRow, PartRow, UploadRow};
 use holdfast_core::wire::message::{
     Comparison, ComparisonSubject, Envelope, Message, MessageHeader, MultipartRange, MultipartRow, OpId, RangeRows,
-    ReadResult, RecordCopy, Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WritePurpose,
+    ReadResult, RecordCopy, Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind, WritePurpose,
     WriteReceipt,
 };
 use holdfast_core::wire::request::{
@@ -89,6 +89,7 @@ pub fn plain_sibling(number: u64) -> Sibling {
                 length: 4096,
                 digest: *b"0123456789abcdef",
             },
+            revision: Default::default(),
         },
     }
 }
@@ -196,6 +197,7 @@ pub fn settings() -> BucketSettings {
         w: 2,
         sloppy: true,
         strict: false,
+        versioning: Default::default(),
     }
 }
 
@@ -209,6 +211,7 @@ pub fn bucket() -> Bucket {
         state: BucketState::Deleted,
         deletions: 129,
         access: BucketAccess::default(),
+        versions: Default::default(),
     }
 }
 
@@ -314,6 +317,7 @@ pub fn place() -> Place {
         bucket: settings().id,
         shard: 7,
         key: "a/ключ".to_string(),
+        version: Default::default(),
     }
 }
 
@@ -365,6 +369,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
         .into_iter()
         .chain(crate::round_samples::messages())
         .chain(crate::layout_samples::messages())
+        .chain(crate::version_samples::messages())
     {
         add(name, message);
     }
@@ -418,11 +423,13 @@ fn key_messages() -> Vec<(&'static str, Message)> {
         multipart: vec![multipart_row()],
         purpose: WritePurpose::Repair,
         stands_for: vec![NodeId(3), NodeId(9)],
+        becomes_current: false,
     };
     let written = WriteReceipt {
         stands_for: 1,
         context: context(),
         beyond: Some(Context::new()),
+        higher: None,
     };
     let read = Message::Read {
         op: OP,
@@ -430,6 +437,7 @@ fn key_messages() -> Vec<(&'static str, Message)> {
         known: Some(Digest(*b"0123456789abcdef")),
         bodies: WantedBodies::All,
         to_merge: true,
+        versions: Default::default(),
     };
     let read_reply = |result| Message::ReadReply { op: OP, result };
     vec![
@@ -509,12 +517,15 @@ fn range_messages() -> Vec<(&'static str, Message)> {
         delimiter: "/".to_string(),
         live_max: 1001,
         rows_max: 10_000,
+        kind: WalkKind::Records,
     };
     let cursor = |from: &str, known| ShardCursor {
         shard: 7,
         partition: Partition(513),
         from: from.to_string(),
         known,
+        below: None,
+        questions: Vec::new(),
     };
     let known = |end| Some((end, Digest(*b"0123456789abcdef")));
     let shards = vec![
@@ -804,6 +815,7 @@ fn requests() -> Vec<(&'static str, Request)> {
                 key: object_key(),
                 r: Some(2),
                 bodies: WantedBodies::Newest,
+                version: Default::default(),
             }),
         ),
         (
@@ -814,6 +826,7 @@ fn requests() -> Vec<(&'static str, Request)> {
                 delimiter: "/".to_string(),
                 after: "a/b".to_string(),
                 count_max: 1000,
+                what: Default::default(),
             }),
         ),
         (
@@ -902,6 +915,7 @@ fn answers() -> Vec<(&'static str, Answer)> {
         down: vec![NodeId(4)],
         hinted: vec![(NodeId(4), NodeId(5))],
         clocks: vec![(NodeId(1), context()), (NodeId(2), Context::new())],
+        version: Default::default(),
     };
     let got = GetOutcome {
         record: sibling_record(),

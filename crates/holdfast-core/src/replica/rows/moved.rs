@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 
 use crate::replica::rows::Rows;
 use crate::replica::rows::counts::count_key;
-use crate::replica::rows::held::Held;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
@@ -62,9 +61,8 @@ impl MovedRows {
             .records
             .iter()
             .map(|(place, _)| Load::key(place, KeyRows::change(KeyChange::Any)));
-        let keys = self.records.chunk_by(|(one, _), (next, _)| one.key == next.key);
-        let indexes = keys.map(|key| Load::index_for_changes(Held::AsHome, &key[0].0, key.len()));
-        records.chain(indexes).fold(Load::multipart(&self.multipart), Load::and)
+        let indexes = Load::indexes_for_changes(self.records.iter().map(|(place, _)| place));
+        records.fold(Load::multipart(&self.multipart).and(indexes), Load::and)
     }
 }
 

@@ -15,6 +15,7 @@ pub(crate) mod rebuild;
 pub(crate) mod show;
 pub(crate) mod walk;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -307,6 +308,16 @@ impl Load {
         }
         let from = place.tagged_key(ORDER);
         Self::range(held.index(), &from, &after_prefix(from.clone()), changes + 1)
+    }
+
+    /// The same for a home that changes the records of several keys.
+    pub(crate) fn indexes_for_changes<'a>(places: impl IntoIterator<Item = &'a Place>) -> Self {
+        let mut changes: BTreeMap<Place, usize> = BTreeMap::new();
+        for place in places.into_iter().filter(|place| !place.version.is_null()) {
+            *changes.entry(place.of_key()).or_default() += 1;
+        }
+        let of_key = |(place, count)| Self::index_for_changes(Held::AsHome, &place, count);
+        changes.into_iter().map(of_key).collect()
     }
 
     /// What [`Rows::named_by_versions`] reads.
