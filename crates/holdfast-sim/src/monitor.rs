@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::Layout;
+use holdfast_core::registry::Registry;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, RequestId, Tick};
 use holdfast_core::types::place::Place;
@@ -13,7 +14,7 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::PutOutcome;
 
 use crate::checkers::chosen::ChosenSiblings;
-use crate::checkers::layouts::ChosenLayouts;
+use crate::checkers::layouts::{ChosenLayouts, n_of_any};
 use crate::checkers::{
     Promise, Violation, contexts, dots, durable, forgotten, lives, replaced, retries, uploads, versions,
 };
@@ -238,6 +239,17 @@ impl Monitor {
         let (place, _) = Place::parse(&change.key)?;
         let of = self.truth.of(self.truth.key_of_name(place.bucket, &place.key)?);
         Some(layout.homes(place.partition, copies_of(&of.settings)).collect())
+    }
+
+    /// The same in a run with versions. Its buckets come and go, so the node's own registry tells their N.
+    #[must_use]
+    pub fn homes_of_version(&self, layout: &Layout, registry: &Registry, change: &RowChange) -> Option<Vec<NodeId>> {
+        let (place, _) = self.versions.as_ref().and_then(|_| Place::parse(&change.key))?;
+        Some(
+            layout
+                .homes(place.partition, n_of_any(registry, place.bucket)?)
+                .collect(),
+        )
     }
 
     /// A former home dropped a row. All these homes must have had it.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Node;
-use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::registry::{N_DEFAULT, Registry};
 use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, SYSTEM_BUCKET};
 use holdfast_core::types::place::Place;
@@ -107,10 +107,21 @@ pub fn check_filled(truth: &Truth, layout: &Layout, nodes: &[NodeId]) -> Option<
 }
 
 /// `None` for the registry, which every member holds, and for a bucket that is gone.
-pub(crate) fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
+fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
     node.registry()
         .bucket_by_id(bucket)
         .map(|bucket| bucket.settings.copies())
+}
+
+/// The same, but what is left of a bucket whose name was used again has the default N.
+pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
+    let known = registry.bucket_by_id(bucket).map(|bucket| bucket.settings.copies());
+    known.or_else(|| {
+        registry
+            .past_buckets()
+            .get(&bucket)
+            .map(|_| Copies::of(bucket, N_DEFAULT))
+    })
 }
 
 /// Finds what a node holds without being its home. A stand-in keeps its chunks until they are garbage.

@@ -103,7 +103,9 @@ pub fn check_row(truth: &mut VersionsTruth, coverage: &mut Coverage, change: &Ro
 
 /// Checks a write that has just been acknowledged. `changes` are those of its bucket's versioning.
 pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, changes: &[(u64, u64)]) -> Verdict {
-    if write.makes_version() && (write.version != Some(named) || write.ranks.is_empty()) {
+    // A round may replace a null version before any disk has it.
+    let is_stored = !write.ranks.is_empty() || write.is_round && write.is_null();
+    if write.makes_version() && (write.version != Some(named) || !is_stored) {
         return broken(Promise::OnePutOneVersion, write, &format!("is acknowledged as {named}"));
     }
     let Some(ended_us) = write.acked_us() else {

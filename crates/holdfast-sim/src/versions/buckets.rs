@@ -1,6 +1,6 @@
 //! The buckets of a run with versions as clients know them, and the calls that create, change and delete them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{
@@ -8,6 +8,7 @@ use holdfast_core::types::bucket::{
 };
 use holdfast_core::types::ids::{BucketId, ObjectKey, RequestId, VersionId};
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::registry_change::{BucketDeletion, RegistryRow};
 use holdfast_core::wire::request::{Answer, PutOutcome, Request};
 
@@ -41,6 +42,8 @@ pub(super) struct KnownBucket {
     weights: [u64; KEYS.len()],
     /// For each key, the versions that no client has seen removed, roughly oldest first.
     pub(super) seen: BTreeMap<String, Vec<SeenVersion>>,
+    /// The versions above which a job has begun to put a marker.
+    pub(super) expired: BTreeSet<(String, VersionRank)>,
 }
 
 pub(super) struct Buckets {
@@ -163,6 +166,7 @@ impl Buckets {
                 is_doomed,
                 weights: KEYS.map(|_| rng.spread(1, 30)),
                 seen: BTreeMap::new(),
+                expired: BTreeSet::new(),
             }
         });
         Self {

@@ -83,7 +83,7 @@ pub(super) fn after_get(
     rng: &mut Rng,
     call: &Call,
     got: &GetOutcome,
-    bucket: &KnownBucket,
+    bucket: &mut KnownBucket,
     now_us: u64,
 ) -> Option<Call> {
     let Request::Get(get) = &call.what else { return None };
@@ -102,11 +102,12 @@ pub(super) fn after_get(
             }
             Some(expiry)
         }
-        (None, _) => {
+        // Two expiries of one version make one marker, which the history could not give to either.
+        (None, _) if bucket.expired.insert((get.key.key.clone(), above)) => {
             let date_ms = draft.now_ms;
             Some(draft.put(PutValue::ExpiryMarker { above, date_ms }))
         }
-        (Some(_), _) => None,
+        _ => None,
     }
 }
 

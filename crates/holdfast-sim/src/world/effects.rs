@@ -37,10 +37,14 @@ impl World {
         let (Process::Up(node) | Process::Starting(node, _) | Process::Stopping(node, _)) = &of.process else {
             return;
         };
-        let (actor, layout) = (node.actor(), node.layout().clone());
+        let (actor, layout, registry) = (node.actor(), node.layout().clone(), node.registry());
         for change in of.disk.take_changes() {
             let homes = (layout.stamp() != LayoutStamp::FOUNDING)
-                .then(|| monitor.homes_in(&layout, &change))
+                .then(|| {
+                    monitor
+                        .homes_in(&layout, &change)
+                        .or_else(|| monitor.homes_of_version(&layout, &registry, &change))
+                })
                 .flatten();
             let is_home = |node: &NodeId| homes.as_ref().is_none_or(|homes| homes.contains(node));
             if change.after.is_none() && change.space != Space::Hints && !is_home(&self.ids[member]) {

@@ -246,7 +246,7 @@ impl World {
         let Some(n) = of
             .disk
             .chunk_header(chunk)
-            .and_then(|header| layouts::n_of(node, header.owner.bucket))
+            .and_then(|header| layouts::n_of_any(&node.registry(), header.owner.bucket))
         else {
             // A walk of the layout before has removed it.
             return of.disk.chunk_header(chunk).is_none() && of.disk.has_had_chunk(chunk);
