@@ -74,6 +74,7 @@ impl Client {
             key: key(self.key),
             r: None,
             bodies: WantedBodies::All,
+            version: None,
         };
         match cluster.ask(through, Request::Get(get)) {
             Answer::Got(got) => got,

@@ -105,6 +105,7 @@ fn outlives_its_tombstone(planted: Option<Planted>) -> bool {
         key: key("k"),
         r: Some(2),
         bodies: WantedBodies::Newest,
+        version: None,
     };
     match cluster.ask(1, Request::Get(get)) {
         Answer::Got(got) => got.record.visible().is_some(),

@@ -26,6 +26,7 @@ fn get(name: &str) -> Request {
         key: key(name),
         r: None,
         bodies: WantedBodies::Newest,
+        version: None,
     })
 }
 

@@ -16,5 +16,6 @@ mod planted;
 mod slow_disk;
 mod small_cluster;
 mod traffic;
+mod versions;
 mod writes;
 mod wrong_clocks;

@@ -4,7 +4,7 @@ use holdfast_core::layout::LayoutEdit::{Add, Drain, Remove, Replace, Tune};
 use holdfast_core::layout::{LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, MemberRole};
 use holdfast_core::node::Input;
 use holdfast_core::registry::{RegistryEntry, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::planted::Planted;
@@ -41,6 +41,7 @@ pub(crate) fn with_bucket_and_spares(mut cluster: SmallCluster, spares: usize) -
         state: BucketState::Live,
         deletions: 0,
         access: BucketAccess::default(),
+        versions: BucketVersions::default(),
     };
     write(
         &mut cluster,
@@ -105,6 +106,7 @@ pub(crate) fn exists(cluster: &mut SmallCluster, at: usize, name: &str) -> bool 
             key: key(name),
             r: None,
             bodies: WantedBodies::All,
+            version: None,
         }),
     ) {
         Answer::Got(got) => got.record.visible().is_some(),

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::registry::{RegistryEntry, bucket_row_key, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, SYSTEM_BUCKET};
 use holdfast_core::types::place::{Place, partition_of};
@@ -45,8 +45,8 @@ pub(crate) fn four_nodes_with_bucket(fault: Option<Planted>) -> (SmallCluster, [
     (cluster, roles)
 }
 
-pub(crate) fn register_bucket(cluster: &mut SmallCluster, name: &str, settings: BucketSettings) {
-    let entry = RegistryEntry::Bucket(Bucket {
+pub(crate) fn bucket(name: &str, settings: BucketSettings) -> Bucket {
+    Bucket {
         name: name.to_owned(),
         settings,
         owner: "somebody".to_owned(),
@@ -55,7 +55,17 @@ pub(crate) fn register_bucket(cluster: &mut SmallCluster, name: &str, settings: 
         state: BucketState::Live,
         deletions: 0,
         access: BucketAccess::default(),
-    });
+        versions: BucketVersions::default(),
+    }
+}
+
+pub(crate) fn register_bucket(cluster: &mut SmallCluster, name: &str, settings: BucketSettings) {
+    register(cluster, 100 + u128::from(settings.id.0), bucket(name, settings));
+}
+
+/// Writes the row of a bucket under this request id, and waits until all nodes have it.
+pub(crate) fn register(cluster: &mut SmallCluster, id: u128, bucket: Bucket) {
+    let (name, entry) = (&bucket.name.clone(), RegistryEntry::Bucket(bucket));
     let put = Put {
         settings: system_settings(cluster.layout.members().len()),
         key: ObjectKey {
@@ -69,7 +79,7 @@ pub(crate) fn register_bucket(cluster: &mut SmallCluster, name: &str, settings: 
         },
         ..value("")
     };
-    must_put(cluster, 100 + u128::from(settings.id.0), 0, put);
+    must_put(cluster, id, 0, put);
     cluster.pass_ms(1_000);
 }
 
@@ -135,6 +145,7 @@ pub(crate) fn read(cluster: &mut SmallCluster, at: usize, r: u8) -> Vec<String> 
         key: key("k"),
         r: Some(r),
         bodies: WantedBodies::All,
+        version: None,
     };
     match cluster.ask(at, Request::Get(get)) {
         Answer::Got(got) => etags(&got.record),

@@ -2,7 +2,7 @@
 //! disk does no harm when it answers at last.
 
 use holdfast_core::types::place::Place;
-use holdfast_core::wire::request::{Answer, Get, List, Request, StateChange, WantedBodies, WriteError};
+use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, StateChange, WantedBodies, WriteError};
 
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, put, settings};
 
@@ -12,6 +12,7 @@ fn get() -> Request {
         key: key("k"),
         r: None,
         bodies: WantedBodies::Newest,
+        version: None,
     })
 }
 
@@ -54,6 +55,7 @@ fn a_get_and_a_listing_ask_other_homes_when_the_own_disk_hangs() {
         delimiter: String::new(),
         after: String::new(),
         count_max: 10,
+        what: Listed::Objects,
     };
     let (answer, took_ms) = timed(&mut cluster, 3, hanging, Request::List(list));
     assert!(

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdfast_core::config::{COLLECTION_PARTS_MAX, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::node::{EndCause, Input, Node};
-use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
@@ -40,6 +40,7 @@ pub(crate) const fn settings(w: u8) -> BucketSettings {
         w,
         sloppy: true,
         strict: false,
+        versioning: Versioning::Off,
     }
 }
 

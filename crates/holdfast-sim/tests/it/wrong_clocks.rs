@@ -59,6 +59,7 @@ impl Clients {
             key: key(name),
             r: Some(3),
             bodies: WantedBodies::Newest,
+            version: None,
         };
         match self.cluster.ask(at, Request::Get(get)) {
             Answer::Got(got) => got.record.siblings().len(),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::place::Place;
 use holdfast_core::wire::request::{
-    Answer, Get, GetOutcome, List, PageEntry, Put, PutValue, ReadFault, Request, WantedBodies,
+    Answer, Get, GetOutcome, List, Listed, PageEntry, Put, PutValue, ReadFault, Request, WantedBodies,
 };
 
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, node_at, settings};
@@ -35,6 +35,7 @@ fn ask_for(cluster: &mut SmallCluster, at: usize, name: &str) -> Answer {
         key: key(name),
         r: None,
         bodies: WantedBodies::Newest,
+        version: None,
     };
     cluster.ask(at, Request::Get(get))
 }
@@ -53,6 +54,7 @@ fn ask_for_all(cluster: &mut SmallCluster, at: usize) -> Answer {
         delimiter: String::new(),
         after: String::new(),
         count_max: 100,
+        what: Listed::Objects,
     };
     cluster.ask(at, Request::List(list))
 }

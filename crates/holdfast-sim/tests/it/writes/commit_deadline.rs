@@ -62,6 +62,7 @@ fn a_body_after_its_deadline_replaces_nothing() {
             key: key("k"),
             r: Some(3),
             bodies: WantedBodies::Newest,
+            version: None,
         };
         let Answer::Got(got) = cluster.ask(at, Request::Get(get)) else {
             panic!("not read");

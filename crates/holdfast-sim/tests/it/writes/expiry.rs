@@ -27,6 +27,7 @@ fn read(cluster: &mut SmallCluster, at: usize) -> Option<Record> {
         key: key("k"),
         r: None,
         bodies: WantedBodies::None,
+        version: None,
     };
     match cluster.ask(at, Request::Get(get)) {
         Answer::Got(got) => Some(got.record),

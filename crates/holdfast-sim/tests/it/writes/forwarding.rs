@@ -58,6 +58,7 @@ impl Five {
             key: key("k"),
             r: Some(r),
             bodies: WantedBodies::Newest,
+            version: None,
         };
         match self.cluster.ask(self.homes[1], Request::Get(get)) {
             Answer::Got(got) => got.bodies.into_iter().map(|(_, body)| body).collect(),
@@ -72,6 +73,7 @@ impl Five {
             key: key("k"),
             r: Some(3),
             bodies: WantedBodies::None,
+            version: None,
         };
         match self.cluster.ask(self.homes[1], Request::Get(get)) {
             Answer::Got(got) => got.record.siblings().len(),

@@ -140,6 +140,7 @@ fn one_request_too_many_is_refused_before_it_begins() {
             key: key("k1"),
             r: None,
             bodies: WantedBodies::Newest,
+            version: None,
         }),
     );
     assert_eq!(cluster.answers(), [Answer::ReadFailed(ReadFault::Overloaded)]);

@@ -2,7 +2,7 @@
 //! promise must hold, and it must break with the planted fault of its rule.
 
 use holdfast_core::registry::{RegistryEntry, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, Conflict};
+use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::content::{Manifest, StoredBody};
 use holdfast_core::types::garbage::{GcReply, GcRequest};
@@ -42,6 +42,7 @@ fn cluster(fault: Option<Planted>) -> (SmallCluster, [usize; 3]) {
         state: BucketState::Live,
         deletions: 0,
         access: BucketAccess::default(),
+        versions: BucketVersions::default(),
     };
     let put = RegistryRow::default().replace(system_settings(3), &RegistryEntry::Bucket(bucket));
     assert!(wins(&cluster.ask(0, Request::Put(Put { condition: None, ..put }))));
@@ -109,6 +110,7 @@ fn read(cluster: &mut SmallCluster, at: usize) -> Vec<String> {
         key: key("k"),
         r: None,
         bodies: WantedBodies::None,
+        version: None,
     };
     let Answer::Got(got) = cluster.ask(at, Request::Get(get)) else {
         panic!("the read failed")

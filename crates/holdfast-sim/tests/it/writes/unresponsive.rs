@@ -49,6 +49,7 @@ impl Five {
             key: key("k"),
             r: Some(2),
             bodies: WantedBodies::Newest,
+            version: None,
         };
         let answer = self.cluster.ask(at, Request::Get(get));
         assert!(

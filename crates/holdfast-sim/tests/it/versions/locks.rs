@@ -1,0 +1,151 @@
+//! A locked version outlasts stand-ins, wrong clocks, old settings and the deletion of its bucket (rules
+//! V8, V11).
+
+use holdfast_core::registry::system_settings;
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::condition::Unmet;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
+use holdfast_core::wire::request::{Put, WriteFault};
+
+use crate::members::MINUTE_MS;
+use crate::one_key::{bucket, damage, must_put, place, put_without, roles};
+use crate::planted::holds_only_without;
+use crate::versions::requests::{
+    AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
+    refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions,
+};
+
+const LOCKED: Option<WriteFault> = Some(WriteFault::Unmet(Unmet::Locked));
+
+fn removal_by_round(id: VersionId) -> Put {
+    under(Versioning::Locked, removal(id))
+}
+
+/// Changes the lock of the version that request 1 has put.
+fn lock_change(id: VersionId, change: Change) -> Put {
+    under(Versioning::Locked, amendment(id, 1, change))
+}
+
+fn retention(id: VersionId, for_ms: u64) -> Put {
+    lock_change(id, Change::Retention(Some(compliance(for_ms))))
+}
+
+#[test]
+fn a_version_goes_only_when_its_retention_has_ended_and_its_hold_is_lifted() {
+    let (mut cluster, [a, b, c, other]) = with_lock(None);
+    let cluster = &mut cluster;
+    let id = must_put(cluster, 1, a, locked_version("locked", compliance(MINUTE_MS))).version;
+    assert_eq!(refusal(cluster, 2, other, removal_by_round(id)), LOCKED);
+    put_without(cluster, c, 3, a, retention(id, 2 * MINUTE_MS));
+    assert_eq!(refusal(cluster, 4, c, retention(id, MINUTE_MS + 1)), LOCKED);
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(refusal(cluster, 5, c, removal_by_round(id)), LOCKED);
+    must_put(cluster, 6, b, lock_change(id, Change::LegalHold(true)));
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(refusal(cluster, 7, b, removal_by_round(id)), LOCKED);
+    must_put(cluster, 8, b, lock_change(id, Change::LegalHold(false)));
+    assert_eq!(by_id(cluster, c, 2, id), "locked");
+    must_put(cluster, 9, other, removal_by_round(id));
+    assert_eq!(by_id(cluster, c, 2, id), NOTHING);
+}
+
+#[test]
+fn a_round_does_not_remove_a_version_that_only_a_stand_in_has() {
+    holds_only_without(Planted::UnreadVersionRemoved, with_lock, |cluster, [a, .., other]| {
+        cluster.isolate(other);
+        let mut put = with_one_copy(locked_version("locked", compliance(DAY_MS)));
+        put.settings.sloppy = true;
+        let id = must_put(cluster, 1, other, put).version;
+        refusal(cluster, 2, a, removal_by_round(id));
+        reconnect(cluster, other);
+        cluster.pass_ms(MINUTE_MS);
+        by_id(cluster, a, 3, id) == "locked"
+    });
+}
+
+#[test]
+fn a_clock_that_is_ahead_ends_no_retention() {
+    holds_only_without(Planted::LockJudgedByOwnClock, with_lock, |cluster, [a, b, ..]| {
+        let id = must_put(cluster, 1, a, locked_version("locked", compliance(6_000))).version;
+        cluster.set_clock(a, AHEAD_MS);
+        refusal(cluster, 2, a, removal_by_round(id));
+        cluster.set_clock(a, 0);
+        by_id(cluster, b, 3, id) == "locked"
+    });
+}
+
+/// No node knows yet that the bucket has a lock, except the front end of the put. `c` has missed the put.
+#[test]
+fn a_plain_removal_loses_against_a_lock() {
+    holds_only_without(Planted::RemovalBeatsLock, with_versions, |cluster, [a, _, c, _]| {
+        let id = put_without(cluster, c, 1, a, locked_version("locked", compliance(DAY_MS))).version;
+        let is_refused = [(2, c), (3, a)].map(|(request, at)| refusal(cluster, request, at, removal(id)).is_some());
+        let is_kept = by_id(cluster, c, 3, id) == "locked";
+        assert!(!is_kept || is_refused == [true; 2], "a removal was confirmed in vain");
+        is_kept
+    });
+}
+
+/// The commit of the lock reaches only `a`, and a round for another version follows. Then `a` is lost.
+#[test]
+fn a_lock_outlasts_the_only_home_that_has_committed_it() {
+    holds_only_without(Planted::LastCommitNotPassedOn, with_lock, |cluster, [a, b, ..]| {
+        let [id, other] = [1, 2].map(|id| must_put(cluster, id, a, under(Versioning::Locked, version("v"))).version);
+        break_off(cluster, 3, a, retention(id, DAY_MS), LostStep::Commit);
+        must_put(cluster, 4, a, removal_by_round(other));
+        cluster.isolate(a);
+        must_put(cluster, 3, b, retention(id, DAY_MS));
+        refusal(cluster, 5, b, removal_by_round(id)) == LOCKED
+    });
+}
+
+/// The commit of the lock reaches only `a`, whose record rots and is replaced by that of the others.
+#[test]
+fn a_lock_outlasts_the_only_record_that_has_it() {
+    let (mut cluster, [a, b, ..]) = with_lock(None);
+    let cluster = &mut cluster;
+    let id = must_put(cluster, 1, a, under(Versioning::Locked, version("v"))).version;
+    break_off(cluster, 2, a, retention(id, DAY_MS), LostStep::Commit);
+    damage(cluster, a, Space::Rows, &place("k").of_version(id));
+    by_id(cluster, a, 2, id);
+    must_put(cluster, 2, a, retention(id, DAY_MS));
+    assert_eq!(refusal(cluster, 3, b, removal_by_round(id)), LOCKED);
+}
+
+/// Only `a` has a plain removal from before the bucket got its lock. A round that answers by it must
+/// leave it on a majority.
+#[test]
+fn a_version_that_a_round_has_found_removed_cannot_be_locked() {
+    let (mut cluster, [a, b, ..]) = with_versions(None);
+    let id = must_put(&mut cluster, 1, a, version("removed")).version;
+    cluster.isolate(a);
+    must_put(&mut cluster, 2, a, with_one_copy(removal(id)));
+    reconnect(&mut cluster, a);
+    must_put(&mut cluster, 3, a, removal_by_round(id));
+    cluster.isolate(a);
+    assert_eq!(
+        refusal(&mut cluster, 4, b, retention(id, DAY_MS)),
+        Some(WriteFault::Unmet(Unmet::NoObject))
+    );
+}
+
+#[test]
+fn a_bucket_whose_keys_are_all_hidden_is_not_empty() {
+    let setting = |fault| (with_lock(None).0, fault);
+    holds_only_without(Planted::MarkersLookEmpty, setting, |cluster, fault| {
+        let [a, ..] = roles();
+        must_put(cluster, 1, a, locked_version("locked", compliance(DAY_MS)));
+        must_put(cluster, 2, a, under(Versioning::Locked, marker()));
+        let locked = bucket("bucket", settings_of(Versioning::Locked));
+        let mut deletion = BucketDeletion::new(system_settings(4), locked).with_planted(fault);
+        let result = (10..30).find_map(|id| {
+            let answer = cluster.ask_as(id, a, deletion.request());
+            deletion.answered(answer)
+        });
+        result.expect("the deletion ends") == Err(DeleteBucketFault::NotEmpty)
+    });
+}

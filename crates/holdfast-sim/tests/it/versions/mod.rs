@@ -1,0 +1,9 @@
+//! Versions and locks (rules V1 to V11): one story for each thing that goes wrong without a rule.
+
+mod damaged_index;
+mod forgetting;
+mod listings;
+mod locks;
+mod order;
+mod requests;
+mod rounds;
