@@ -14,6 +14,8 @@ use crate::types::ids::{NodeId, Partition};
 pub(super) struct Gate {
     /// A keyed hash of each confirmed part and tombstone. Sorted once the wait begins.
     confirmed: Vec<u64>,
+    /// How many notes they are of.
+    notes: u64,
     /// The keys of the first and the last confirmed note.
     first_key: Vec<u8>,
     last_key: Vec<u8>,
@@ -29,6 +31,7 @@ impl Gate {
         if self.confirmed.is_empty() {
             self.first_key = key.to_vec();
         }
+        self.notes += 1;
         self.last_key = key.to_vec();
         self.partitions.insert(partition);
         self.confirmed.extend(hashes);
@@ -36,6 +39,10 @@ impl Gate {
 
     pub(super) const fn confirmed_count(&self) -> usize {
         self.confirmed.len()
+    }
+
+    pub(super) const fn note_count(&self) -> u64 {
+        self.notes
     }
 
     /// Prepares for the wait. Returns the range of keys in which the confirmed notes lie.

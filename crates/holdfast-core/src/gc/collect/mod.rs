@@ -229,8 +229,10 @@ impl CollectOp {
             return usize::MAX;
         }
         let share = step.garbage().index().notes() / SHARES_OF_BACKLOG;
-        let share = usize::try_from(share).unwrap_or(usize::MAX).max(BATCH_SIZE);
-        let parts_max = step.config().collection_parts_max.min(share);
+        if self.gate.note_count() >= share.max(BATCH_SIZE as u64) {
+            return 0;
+        }
+        let parts_max = step.config().collection_parts_max;
         parts_max.saturating_sub(self.gate.confirmed_count())
     }
 
