@@ -267,11 +267,13 @@ def every_s3_operation(door: S3, at: Target) -> Iterator[tuple[str, Answer]]:
 
 def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
     values = {"bucket": at.bucket, "key": at.key, "upload": at.upload, "part": 1, "part_bytes": 9, "member": "node-1", "id": door.key.id}
-    values["name"] = "share-links"
+    values |= {"name": "share-links", "version_id": "null", "to": "2020-01-01T00:00:00Z"}
     bodies = {
         "post /v1/buckets": {"name": at.bucket},
         "post /v1/keys": {"name": "mine"},
         "put /v1/buckets/{bucket}/ownership": {"object_ownership": "ObjectWriter"},
+        "put /v1/buckets/{bucket}/versioning": {"versioning": "enabled"},
+        "put /v1/buckets/{bucket}/lock/{key}": {"legal_hold": True},
         "put /v1/keys/{id}/policy": {"rights": ["admin"]},
         "put /v1/buckets/{bucket}/policy": {"public_prefix": "", "confirm_public": True},
     }
@@ -289,10 +291,17 @@ def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
 
 def every_method(door: Grpc, at: Target) -> Iterator[tuple[str, Answer]]:
     named = {"bucket": at.bucket, "key": at.key}
+    required = {
+        "Versions.SetSettings": {"object_lock": True},
+        "Versions.Restore": {"version_id": "null"},
+        "Versions.PlanRewind": {"to": {"seconds": 1}},
+        "Versions.SetLock": {"legal_hold": True},
+    }
     for name, method in door.methods.items():
         values = named | {"name": at.bucket}
         fields = [field for field in method.input_type.fields if field.name in (*values, "header")]
-        yield name, door.ask(name, {field.name: named if field.message_type else values[field.name] for field in fields})
+        message = {field.name: named if field.message_type else values[field.name] for field in fields}
+        yield name, door.ask(name, message | required.get(name, {}))
 
 
 def assert_only(allowed: str, answers: Iterator[tuple[str, Answer]]) -> None:

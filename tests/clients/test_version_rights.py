@@ -71,7 +71,8 @@ def site(binary, tmp_path_factory):
     directory = tmp_path_factory.mktemp("versions")
     with running(binary, directory) as cluster, (directory / "gateway.log").open("wb") as log:
         port = cluster.port_base + 100
-        command = [binary, "gateway", f"--via=127.0.0.1:{cluster.port_base + 2}", "--token-file", cluster.data / "node-0/data/gateway-token"]
+        token = cluster.data / "node-0/data/gateway-token"
+        command = [binary, "gateway", f"--via=127.0.0.1:{cluster.port_base + 2}", "--token-file", token]
         gateway = subprocess.Popen([*command, f"--s3-bind=127.0.0.1:{port}", f"--rest-bind=127.0.0.1:{port + 1}"], stdout=log, stderr=log)
 
         def gateway_is_ready():
@@ -140,7 +141,7 @@ def upload(s3, bucket, bodies, **more):
 def test_a_version_needs_the_actions_for_versions(site):
     bucket = site.bucket()
     old = put(site.root, bucket)
-    plain = site.allowed(bucket, statement("Allow", "GetObject", "PutObject", "DeleteObject", "ListBucket", "GetObjectTagging", "PutObjectTagging"))
+    plain = site.allowed(bucket, statement("Allow", "GetObject", "PutObject", "DeleteObject", "ListBucket", "*ObjectTagging"))
     assert read(plain, Bucket=bucket, Key="k") == b"one"
     for call in (plain.get_object, plain.delete_object, plain.get_object_tagging):
         assert refusal(call, **old) == DENIED
@@ -209,7 +210,8 @@ def test_each_version_has_its_acl_and_no_acl_allows_a_removal(site):
 def test_a_stranger_never_removes_a_version(site):
     bucket = site.bucket()
     old = put(site.root, bucket)
-    site.root.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, statement("Allow", "GetObjectVersion", "DeleteObject*", Principal="*")))
+    public = statement("Allow", "GetObjectVersion", "DeleteObject*", Principal="*")
+    site.root.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, public))
     site.holdfast("bucket", "set", bucket, "--unsigned-writes", "on", "--yes")
     url, version = f"{site.cluster.s3_endpoints[0]}/{bucket}/k", {"versionId": old["VersionId"]}
     assert requests.delete(url, timeout=30).status_code == 204
@@ -391,7 +393,8 @@ def test_a_put_obeys_the_settings_at_its_end(site, door):
     null = put(site.root, bucket)
     url = urlsplit(getattr(site, door).generate_presigned_url("put_object", {"Bucket": bucket, "Key": "k"}))
     with socket.create_connection((url.hostname, url.port), timeout=30) as connection, connection.makefile("rb") as answer:
-        connection.sendall(f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n".encode())
+        head = f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n"
+        connection.sendall(head.encode())
         assert b" 100 " in answer.readline() + answer.readline()
         set_versioning(site.other, bucket, "Enabled")
         rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}
