@@ -8,11 +8,11 @@
 //! **Weak**: a client that makes a version current again, between our last read and its removal, comes too late.
 
 use holdfast_core::types::bucket::{Bucket, Conflict};
-use holdfast_core::types::condition::{Unmet, WriteCondition};
+use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::version::VersionRank;
-use holdfast_core::wire::request::{PutValue, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::{PutValue, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
@@ -22,7 +22,7 @@ use holdfast_s3::model::tags::Tags;
 use super::ObjectRef;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
-use crate::error::{BackendResult, OperationError};
+use crate::error::BackendResult;
 use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
 use crate::records::WriteOptions;
 use crate::records::side_records::has_tag_lines;
@@ -219,39 +219,28 @@ impl ObjectRef<'_> {
 
     /// Puts a marker right above the version that was read, so a put that came meanwhile stays current.
     async fn hide_expired(self, above: VersionRank) -> BackendResult<bool> {
-        self.events().require_room(EventName::EXPIRE_MARK).await?;
-        let date_ms = unix_ms();
-        let written = self
-            .unjudged()
-            .write(PutValue::ExpiryMarker { above, date_ms }, WriteOptions::default())
-            .await;
-        let outcome = match written {
-            Err(OperationError::Write(WriteError {
-                fault: WriteFault::Unmet(Unmet::OtherObject),
-                ..
-            })) => return Ok(false),
-            written => written?,
-        };
-        self.log_deletion();
-        self.events()
-            .announce(
-                EventName::EXPIRE_MARK,
-                Tick(above.dot.tick.0 + 1),
-                outcome.version,
-                None,
-            )
+        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, above.marker_id())
             .await?;
-        Ok(true)
+        let date_ms = unix_ms();
+        let marker = PutValue::ExpiryMarker { above, date_ms };
+        let is_written = self.unjudged().write_if_met(marker, WriteOptions::default()).await?;
+        if is_written {
+            self.log_deletion();
+        }
+        Ok(is_written)
+    }
+
+    /// The event is queued before the write: after it no pass would find the object again, so a crash would lose
+    /// the event.
+    async fn announce_expiry(self, name: EventName, read: Tick, version: VersionId) -> BackendResult<()> {
+        self.events().require_room(name).await?;
+        self.events().announce(name, Tick(read.0 + 1), version, None).await
     }
 
     async fn remove_expired(self, record: &Record, sibling: &Sibling) -> BackendResult<bool> {
         let (version, has_versions) = (record.version(), self.bucket.settings.versioning.has_versions());
         let (value, options) = self.removal_of(record, sibling);
-        self.events().require_room(EventName::EXPIRE).await?;
-        // The event is queued first: after the deletion no pass would find the object again, so a crash would lose
-        // the event.
-        self.events()
-            .announce(EventName::EXPIRE, Tick(record.tick_max().0 + 1), version, None)
+        self.announce_expiry(EventName::EXPIRE, record.tick_max(), version)
             .await?;
         let is_written = self.unjudged().write_if_met(value, options).await?;
         if is_written {
