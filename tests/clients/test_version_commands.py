@@ -132,6 +132,9 @@ def test_versions_are_read_undeleted_and_removed_by_id(holdfast, work):
     holdfast("cp", "--version-id", second, uri, uri)
     holdfast("rm", uri, "--version-id", second)
     assert holdfast("cat", uri) == "second" and second not in holdfast("history", uri)
+    assert "no such version" in holdfast("rm", uri, "--version-id", second, status=3)
+    assert "--lock on" in holdfast("lock", uri, status=1)
+    assert "no key began" in holdfast("cp", "-r", "--at", "2001-01-01", "hf://photos", "hf://photos", status=3)
 
     assert "--all-versions" in holdfast("rb", "--force", "hf://photos", status=1)
     assert len(holdfast.json("ls", "photos")) == 2

@@ -178,6 +178,16 @@ fn require_confirmation(mode: RetentionMode, is_confirmed: bool) -> ApiResult<()
     Ok(())
 }
 
+fn require_object_lock(bucket: &Bucket) -> ApiResult<()> {
+    if bucket.settings.versioning == Versioning::Locked {
+        return Ok(());
+    }
+    Err(Problem::bad_request(
+        format!("the bucket {} has no object lock", bucket.name),
+        "turn it on for good with `holdfast bucket set BUCKET --lock on`",
+    ))
+}
+
 /// The version whose lock a request is about. Without an id it is the current one.
 #[derive(Clone, Copy)]
 pub(crate) struct LockTarget<'a> {
@@ -207,7 +217,9 @@ impl LockTarget<'_> {
         let opened = self
             .backend
             .open_object(self.caller, self.bucket, wanted("GetObjectRetention"));
-        Ok(opened.await?.object().lock().await?)
+        let opened = opened.await?;
+        require_object_lock(&opened.bucket)?;
+        Ok(opened.object().lock().await?)
     }
 
     /// Returns the lock after the change: what was set, and of the rest what the client may read.
@@ -235,6 +247,7 @@ impl LockTarget<'_> {
             ..WantedAction::on_object(action, self.key).at(self.version)
         };
         let opened = self.backend.open_object(self.caller, self.bucket, wanted).await?;
+        require_object_lock(&opened.bucket)?;
         let object = opened.object().by(self.caller);
         let version = match asked.legal_hold {
             Some(is_on) => object.set_legal_hold(is_on).await?,

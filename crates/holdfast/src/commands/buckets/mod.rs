@@ -28,6 +28,7 @@ use crate::commands::buckets::website::BucketWebsiteArgs;
 use crate::commands::connection::{RestArgs, RestUrlArgs, S3Args};
 use crate::commands::objects::remove::remove_all;
 use crate::commands::versions::purge::Purge;
+use crate::commands::versions::selection::counted;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control};
 
@@ -146,7 +147,7 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
     }
     let mut out = Printer::new(json);
     let with = if rb.all_versions {
-        format!(" and {objects} versions and markers")
+        format!(" and {}", counted(objects, "version"))
     } else if rb.force {
         format!(" and {objects} objects")
     } else {

@@ -330,6 +330,9 @@ impl Copier {
             let copy_job = move |(from, to)| copy_object_to(Arc::clone(&s3), from, to);
             self.run_all(jobs, copy_job, &ProgressBars::hidden(), &mut sum).await?;
             after = page.next;
+            if after.is_none() && sum.0 == 0 && matches!(self.viewpoint, Viewpoint::At(..)) {
+                return Err(self.viewpoint.no_such_prefix(&uri));
+            }
             if after.is_none() {
                 return self.print_summary(sum.0, &sum.1);
             }

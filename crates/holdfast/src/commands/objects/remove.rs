@@ -10,7 +10,7 @@ use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::objects::file_tree::as_folder;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
-use crate::failure::{Changes, Failure};
+use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::Printer;
 
 /// Delete objects. A versioned bucket keeps their versions
@@ -117,6 +117,18 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         let rest = rm.rest.client(&rm.s3)?;
         if rm.version_id.is_some() {
             let version = uri.clone().with_version(rm.version_id.clone());
+            // The removal of a mistyped id would succeed. A key that may not read goes on without this check.
+            if rest
+                .key_info(&version, None)
+                .await
+                .is_ok_and(|found| !found.exists && !found.delete_marker)
+            {
+                return Err(Failure::new(
+                    format!("{uri} has no such version"),
+                    format!("list its versions with `holdfast history {uri}`"),
+                )
+                .exit(Exit::NotFound));
+            }
             rest.remove_version(&version, rm.bypass_governance).await?;
             print_removed(&version)?;
             continue;

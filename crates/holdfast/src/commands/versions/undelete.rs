@@ -50,7 +50,10 @@ pub async fn run(args: UndeleteArgs, json: bool) -> Result<(), Failure> {
                 undelete_tree(&rest, uri, &mut print).await?;
             } else {
                 uri.object()?;
-                print(rest.undelete(uri).await?)?;
+                match rest.undelete(uri).await {
+                    Err(failure) if failure.has_code("no_such_object") => return Err(nothing_left(uri)),
+                    answer => print(answer?)?,
+                }
             }
         }
         Ok::<_, Failure>(())
@@ -90,9 +93,13 @@ async fn undelete_tree(
     if is_any {
         return Ok(());
     }
-    Err(Failure::new(
-        format!("{uri} has no deleted object that could come back"),
-        format!("see what is left with `holdfast ls --versions -r {uri}`"),
+    Err(nothing_left(uri))
+}
+
+fn nothing_left(uri: &HfUri) -> Failure {
+    Failure::new(
+        format!("{uri} has no deleted version that could come back"),
+        format!("see what is left with `holdfast ls --versions -r {uri}`; a folder needs -r"),
     )
-    .exit(Exit::NotFound))
+    .exit(Exit::NotFound)
 }
