@@ -186,8 +186,9 @@ def test_minio_py_uses_versions_and_locks(programs):
     assert (configuration.mode, configuration.duration) == (GOVERNANCE, 2)
     oldest = {}
     for key in NAMES:
-        oldest[key], _ = (writer.put_object("minio", key, io.BytesIO(body), 3).version_id for body in (b"old", b"new"))
-        assert reader.get_object_retention("minio", key, oldest[key]).mode == GOVERNANCE
+        oldest[key] = writer.put_object("minio", key, io.BytesIO(b"old"), 3, retention=Retention(COMPLIANCE, in_days(2))).version_id
+        writer.put_object("minio", key, io.BytesIO(b"new"), 3)
+        assert reader.get_object_retention("minio", key).mode == GOVERNANCE
         retention = Retention(COMPLIANCE, in_days(3))
         writer.set_object_retention("minio", key, retention, oldest[key])
         assert reader.get_object_retention("minio", key, oldest[key]).retain_until_date == retention.retain_until_date
@@ -237,10 +238,10 @@ def test_mc_rewinds_undoes_and_locks(programs, work):
     mc("cp", "tree/file-0", "writer/locked/file")
     assert mc("retention", "info", "reader/locked/file")[0]["mode"] == "GOVERNANCE"
     version = ["--version-id", mc("stat", "reader/locked/file")[0]["versionID"], "writer/locked/file"]
-    assert "AccessDenied" in mc("rm", *version, fails=True)
+    assert "protected by object lock" in mc("rm", *version, fails=True)
     mc("legalhold", "set", *version)
     assert mc("legalhold", "info", "reader/locked/file")[0]["legalhold"] == "ON"
-    assert "AccessDenied" in mc("rm", "--bypass", *version, fails=True)
+    assert "protected by object lock" in mc("rm", "--bypass", *version, fails=True)
     mc("legalhold", "clear", *version)
     mc("rm", "--bypass", *version)
     assert mc("ls", "--versions", "reader/locked") == []

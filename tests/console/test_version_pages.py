@@ -46,7 +46,7 @@ def page(cluster, pytestconfig, monkeypatch):
 
 def inspect(page, name):
     """Checks the page in both themes and sizes."""
-    assert page.locator("main img[src=x], main h1 i, main script").count() == 0
+    assert page.locator("main img[src=x], main i, main script").count() == 0
     for dismiss in page.get_by_label("Dismiss").element_handles():
         dismiss.evaluate("button => button.click()")
     for size, theme in (("narrow", "light"), ("narrow", "dark"), ("wide", "dark"), ("wide", "light")):
@@ -255,23 +255,25 @@ def test_deleted_objects_are_shown_on_request_and_undeleted(s3, page):
 
 def test_a_folder_is_rewound_after_a_preview_and_a_question(cluster, s3, page):
     set_versioning(s3)
-    before = {KEY: "old"} | {f"{FOLDER}{name}": name for name in ("kelp.jpg", "same.jpg", "trip/otter.jpg", "trip/seal.jpg")}
+    folder, notes = "2026/", "2026/<i>notes & a+b.txt"
+    before = {notes: "old"} | {f"{folder}{name}": name for name in ("kelp.jpg", "same.jpg", "trip/otter.jpg", "trip/seal.jpg")}
     for key, body in (before | {"outside": "old"}).items():
         put(s3, key, body)
     moment = s3.head_object(Bucket=BUCKET, Key="outside")["LastModified"] + timedelta(seconds=1)
     until(lambda: datetime.now(UTC) > moment + timedelta(seconds=1))
-    for key in (KEY, f"{FOLDER}kelp.jpg", f"{FOLDER}ransom.txt", "outside"):
+    for key in (notes, f"{folder}kelp.jpg", f"{folder}ransom.txt", "outside"):
         put(s3, key, "new")
     for name in ("otter", "seal"):
-        s3.delete_object(Bucket=BUCKET, Key=f"{FOLDER}trip/{name}.jpg")
+        s3.delete_object(Bucket=BUCKET, Key=f"{folder}trip/{name}.jpg")
     damaged, versions = contents(s3), version_ids(s3)
 
-    page.goto(f"{HOME}?{urlencode({'prefix': FOLDER})}")
+    page.goto(f"{HOME}?{urlencode({'prefix': folder})}")
     follow(page, "Rewind…")
     fill_time(page, "Back to", moment)
     press(page, "Preview")
     page.get_by_text("2 overwritten, 2 deleted, 1 new").wait_for()
     page.get_by_label("Keep the new objects").check()
+    expect(page.get_by_role("row").filter(has_text="ransom.txt")).to_contain_text("keep")
     press(page, "Rewind…")
     inspect(page, "rewind")
     assert contents(s3) == damaged
@@ -284,7 +286,7 @@ def test_a_folder_is_rewound_after_a_preview_and_a_question(cluster, s3, page):
     inspect(page, "rewind-progress")
     held[0].continue_()
     page.get_by_text("Rewound 4 objects.").wait_for()
-    assert contents(s3) == before | {f"{FOLDER}ransom.txt": "new", "outside": "new"}
+    assert contents(s3) == before | {f"{folder}ransom.txt": "new", "outside": "new"}
 
     page.reload()
     page.get_by_text("0 overwritten, 0 deleted, 1 new").wait_for()

@@ -24,10 +24,21 @@ export const restPath = (bucket, resource) => `/v1/buckets/${encodeURIComponent(
 export const pagePath = (bucket, page, query) => paths.bucket(bucket, query).replace(/\?|$/, `/${page}$&`);
 
 /**
- * Null if this key may not read the settings. Pages then warn as if the bucket kept no versions.
+ * A key that only reads and writes objects may not get these settings, but its list of buckets shows the state.
+ * @type {(bucket: string, signal: AbortSignal) => Promise<Versioning>}
+ */
+export const readVersioning = (bucket, signal) => get(restPath(bucket, "versioning"), {}, signal).catch(async (problem) => {
+  if (problem.status !== 403) throw problem;
+  /** @type {{ buckets: (Versioning & { name: string })[] }} */
+  const { buckets } = await get("/v1/buckets", {}, signal);
+  return buckets.find((one) => one.name === bucket) ?? Promise.reject(problem);
+});
+
+/**
+ * Null if the state cannot be read. Pages then warn as if the bucket kept no versions.
  * @type {(bucket: string, signal: AbortSignal) => Promise<Versioning | null>}
  */
-export const versioningOf = (bucket, signal) => get(restPath(bucket, "versioning"), {}, signal).catch(() => null);
+export const versioningOf = (bucket, signal) => readVersioning(bucket, signal).catch(() => null);
 
 /** @type {(settings: Versioning | null) => boolean} */
 export const hasVersions = (settings) => settings !== null && settings.versioning !== "off";

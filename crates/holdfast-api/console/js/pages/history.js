@@ -55,7 +55,7 @@ function versionSheet({ name, signal }, version, canRestore, change) {
       !version.delete_marker && [
         canRestore && (!version.latest || version_id === "null") && button("Restore", restore, "main"),
         h("a", { class: "button", href: previewOf(name, key, { versionId: version_id, download: true }), download: leaf(key) }, "Download"),
-      ], remove, remove.disabled && h("span", { class: "dim" }, "Its lock forbids that.")),
+      ], remove, remove.disabled && h("span", { class: "dim" }, "It is locked.")),
     asked);
 }
 
@@ -97,7 +97,7 @@ export async function show(main, route) {
     h("a", { href: url({ version: one.version_id, below }), "aria-current": one === chosen && "true" }, when(one.modified)),
     h("code", {}, shortId(one)), one.delete_marker ? "deleted" : bytes(one.size), tags(one)]);
   put(main, head, h("div", { class: "two" },
-    h("section", { class: "sheet history" }, table("Versions", [["Time"], ["Version", "optional"], ["Size", "num"], ["State"]], rows),
+    h("section", { class: "sheet history" }, table("Versions", [["Time", "break"], ["Version", "optional"], ["Size", "num"], ["State"]], rows),
       (below || page.next_version) && h("div", { class: "row pager" }, below && h("a", { class: "button", href: url() }, "Newest"),
         page.next_version && h("a", { class: "button", href: url({ below: page.next_version }) }, "Older"))),
     chosen ? h("div", {}, versionSheet(route, chosen, settings?.versioning !== "suspended", change),

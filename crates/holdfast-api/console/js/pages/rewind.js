@@ -8,7 +8,7 @@ import { bytes, count, counted, when } from "../format.js";
 import { problemSheet } from "../notice.js";
 import { go, paths } from "../router.js";
 import { quoted } from "../share.js";
-import { button, formRow, pageHead, pagePath, restPath, timeInput } from "../versions.js";
+import { button, formRow, pageHead, pagePath, readVersioning, restPath, timeInput } from "../versions.js";
 
 /**
  * @import { Route } from "../versions.js"
@@ -23,7 +23,7 @@ const STEPS_MAX = 100_000;
 const AT_ONCE = 4;
 
 /** @type {(route: Route) => Promise<boolean>} */
-const isEnabled = async ({ name, signal }) => (await get(restPath(name, "versioning"), {}, signal)).versioning === "enabled";
+const isEnabled = async ({ name, signal }) => (await readVersioning(name, signal)).versioning === "enabled";
 
 /** @type {(bucket: string) => HTMLElement} */
 const needsVersioning = (bucket) => empty("A rewind needs versioning to be enabled, so that it destroys nothing.",
@@ -72,7 +72,11 @@ function showPlan(route, plan, place) {
   /** @type {(action: Step["action"]) => number} */
   const total = (action) => plan.filter((step) => step.action === action).length;
   const asked = h("div");
-  const keepsNewer = h("input", { type: "checkbox", on: { change: () => put(asked) } });
+  const shown = plan.slice(0, ROWS_MAX).map((step) => ({ ...step, cell: h("span", {}, ACTIONS[step.action]) }));
+  const keepsNewer = h("input", { type: "checkbox", on: { change: () => {
+    put(asked);
+    for (const { action, cell } of shown) if (action === "delete") put(cell, keepsNewer.checked ? "keep" : ACTIONS.delete);
+  } } });
   const question = () => {
     const steps = plan.filter((step) => step.action !== "delete" || !keepsNewer.checked);
     const size = steps.reduce((sum, step) => sum + (step.action === "delete" ? 0 : step.size), 0);
@@ -84,8 +88,8 @@ function showPlan(route, plan, place) {
   };
   put(place, h("h2", {}, `Since ${time}: ${count(total("restore"))} overwritten, ${count(total("undelete"))} deleted, ${count(total("delete"))} new`),
     h("div", { class: "row" }, button("Rewind…", question, "main"), total("delete") > 0 && h("label", {}, keepsNewer, " Keep the new objects")), asked,
-    table("What a rewind changes", [["Key"], ["Change"], ["Size", "num optional"], ["Written", "optional"]], plan.slice(0, ROWS_MAX).map((step) => [
-      h("a", { href: pagePath(name, "history", { key: step.key }), class: "break" }, step.key), ACTIONS[step.action],
+    table("What a rewind changes", [["Key"], ["Change"], ["Size", "num optional"], ["Written", "optional"]], shown.map((step) => [
+      h("a", { href: pagePath(name, "history", { key: step.key }), class: "break" }, step.key), step.cell,
       step.action === "delete" ? "" : bytes(step.size), step.action === "delete" ? "" : when(step.modified)])),
     plan.length > ROWS_MAX && h("p", { class: "dim" }, `And ${count(plan.length - ROWS_MAX)} more.`));
 }
