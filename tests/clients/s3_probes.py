@@ -245,12 +245,13 @@ for _name, _given in {
         Probe("true", r"\A20(?!.*AccessDenied)", _given, key=LOCKED),
         Probe("false", "protected by object lock", _given, "true", LOCKED),
     ]
+_bypass = {"x-amz-bypass-governance-retention": "true"}
 for _values, _header, _element, _given in (
     (("GOVERNANCE", "COMPLIANCE"), f"{LOCK}-mode", "/Retention/Mode", RETENTION),
     (("ON", "OFF"), f"{LOCK}-legal-hold", "/LegalHold/Status", {}),
     (("2100-01-01T00:00:00.000Z", UNTIL), f"{LOCK}-retain-until-date", "/Retention/RetainUntilDate", RETENTION),
 ):
-    for _name, _others in ((_header, _given), (_element, {})):
+    for _name, _others in ((_header, _given), (_element, _bypass if _element == "/Retention/Mode" else {})):
         PROBES[_name] = [Probe(value, f"\n{_header}: {value}\n", _others, other, LOCKED) for value, other in (_values, _values[::-1])]
 PROBES |= {
     **{f"{verb}Object{what} ?versionId": [Probe("1" * 32, "NoSuchVersion", instead_of="{version}")]

@@ -22,7 +22,8 @@ NO_KEY, NO_VERSION, ON_MARKER = ("NoSuchKey", 404), ("NoSuchVersion", 404), ("Me
 NO_LOCK, NOT_LOCKABLE, WRONG_STATE = ("NoSuchObjectLockConfiguration", 404), ("InvalidRequest", 400), ("InvalidBucketState", 409)
 UNKNOWN_ID = "1" * 32
 DAY = timedelta(days=1)
-TOMORROW = datetime.now(UTC).replace(microsecond=250_000) + DAY
+# boto3 sends whole seconds in headers.
+TOMORROW = datetime.now(UTC).replace(microsecond=0) + DAY
 BYPASS = {"BypassGovernanceRetention": True}
 
 
@@ -356,10 +357,10 @@ def compliance(half: Half) -> None:
     assert b.read(**at) == b"safe" and error_of(b.delete_bucket) == ("BucketNotEmpty", 409)
     assert b.delete_object(**marker)["DeleteMarker"]
 
-    until = datetime.now(UTC) + timedelta(seconds=5)
+    until = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=6)
     brief = b.put(**locked("COMPLIANCE", until))
     wait_until(lambda: "Deleted" in b.delete_all({"Key": "k", "VersionId": brief}))
-    assert time.time() >= until.timestamp() - 0.001 and brief not in b.ids()
+    assert time.time() >= until.timestamp() and brief not in b.ids()
 
 
 def holds_and_defaults(half: Half) -> None:

@@ -4,11 +4,11 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::SiblingKind;
-use holdfast_core::types::ids::{ActorId, Dot, Tick, UploadId, VersionId};
+use holdfast_core::types::ids::{ActorId, Dot, ObjectKey, Tick, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::content::ContentView;
-use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo};
+use holdfast_core::wire::request::{Get, List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo, WantedBodies};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
@@ -189,11 +189,28 @@ pub async fn page_of_versions(
         },
         key: next,
     });
+    let continued_key = match page.entries.first() {
+        Some(PageEntry::Object { key, record }) if below.is_some_and(|rank| rank != TOP_RANK) && *key == after.key => {
+            // The client may have removed all versions of the earlier pages.
+            let get = Get {
+                settings: bucket.settings,
+                key: ObjectKey {
+                    bucket: bucket.settings.id,
+                    key: key.clone(),
+                },
+                version: None,
+                r: None,
+                bodies: WantedBodies::None,
+            };
+            (client.get(get).await?.record.version() != record.version()).then_some(after.key)
+        }
+        _ => None,
+    };
     Ok(VersionPage {
         next,
         by_stand_ins: page.by_stand_ins,
         entries: page.entries,
-        continued_key: below.filter(|rank| *rank != TOP_RANK).map(|_| after.key),
+        continued_key,
     })
 }
 
