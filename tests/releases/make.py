@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
+from datetime import UTC, datetime
 from pathlib import Path
 
 import boto3
@@ -23,6 +24,70 @@ def rest(environment, method, path, body=None, **headers):
     url = environment["HOLDFAST_REST_ENDPOINTS"].split(",")[0] + path
     headers = {"Authorization": "Bearer " + environment["HOLDFAST_ADMIN_TOKEN"], **headers}
     return urllib.request.urlopen(urllib.request.Request(url, data=body, method=method, headers=headers))
+
+
+def store_versions(s3, environment):
+    """Writes versions, markers, locks and amended attributes. Returns the buckets, and the calls that must show them."""
+    steps = []
+
+    def step(what, call, want, by="root", **send):
+        steps.append({"what": what, "call": call, "by": by, "send": send, "want": want})
+
+    def put(bucket, key, body, **more):
+        version = s3.put_object(Bucket=bucket, Key=key, Body=body, **more).get("VersionId", "null")
+        return {"Bucket": bucket, "Key": key, "VersionId": version}
+
+    def put_kept(bucket, key, body, **more):
+        version = put(bucket, key, body, **more)
+        step("a version", "s3 get_object", {"Body": hashlib.sha256(body).hexdigest()}, **version)
+        return version
+
+    def set_versioning(bucket, status):
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
+
+    s3.create_bucket(Bucket="versioned", ObjectOwnership="ObjectWriter")
+    null = put_kept("versioned", "text", b"before versioning", Tagging="made=first")
+    s3.put_object_tagging(Bucket="versioned", Key="text", Tagging={"TagSet": [{"Key": "made", "Value": "beside"}]})
+    step("tags that are still moving", "s3 get_object_tagging", {"TagSet": [{"Key": "made", "Value": "beside"}]}, **null)
+    set_versioning("versioned", "Enabled")
+    amended = put_kept("versioned", "text", b"holdfast" * 5000, Tagging="made=first", ACL="public-read")
+    s3.put_object_tagging(**amended, Tagging={"TagSet": [{"Key": "made", "Value": "later"}]})
+    s3.put_object_acl(**amended, ACL="private")
+    step("amended tags", "s3 get_object_tagging", {"TagSet": [{"Key": "made", "Value": "later"}]}, **amended)
+    step("a revoked ACL", "s3 get_object", {"Status": 403}, by="nobody", **amended)
+    removed = put("versioned", "text", b"removed")
+    s3.delete_object(**removed)
+    step("a removed version", "s3 get_object", {"Status": 404}, **removed)
+    step("the current version", "s3 head_object", {"VersionId": amended["VersionId"]}, Bucket="versioned", Key="text")
+    put_kept("versioned", "deleted", b"behind a marker")
+    s3.delete_object(Bucket="versioned", Key="deleted")
+
+    s3.create_bucket(Bucket="suspended")
+    set_versioning("suspended", "Enabled")
+    put_kept("suspended", "deleted", b"behind a null marker")
+    set_versioning("suspended", "Suspended")
+    s3.delete_object(Bucket="suspended", Key="deleted")
+
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    rest(environment, "PUT", "/v1/encryption-keys/pinned")
+    held = put_kept("locked", "held", b"held", ServerSideEncryption="aws:kms", SSEKMSKeyId="pinned")
+    s3.put_object_legal_hold(**held, LegalHold={"Status": "ON"})
+    step("the key of a locked version", "rest DELETE /v1/encryption-keys/pinned", {"Status": 409}, by="admin")
+    until = datetime.now(UTC).replace(year=2120, day=1)
+    retained = put_kept("locked", "retained", b"retained", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=until)
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Years": 99}}}
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=lock)
+    step("a default retention", "s3 get_object_lock_configuration", {"ObjectLockConfiguration": lock}, Bucket="locked")
+    for version in (held, retained, put_kept("locked", "by-default", b"by default")):
+        step("a lock", "s3 delete_object", {"Status": 403}, **version)
+
+    buckets = ["versioned", "suspended", "locked"]
+    for bucket in buckets:
+        listed = s3.list_object_versions(Bucket=bucket)
+        kinds = (kind for kind in ("Versions", "DeleteMarkers") if kind in listed)
+        want = {kind: [{name: one[name] for name in ("Key", "VersionId", "IsLatest")} for one in listed[kind]] for kind in kinds}
+        step("versions and markers", "s3 list_object_versions", want, Bucket=bucket)
+    return {"buckets": ["plain", "empty", "siblings", *buckets], "clients": {}, "steps": steps}
 
 
 def store(environment):
@@ -71,7 +136,7 @@ def store(environment):
     for value in values:
         rest(environment, "PUT", "/v1/buckets/siblings/objects/cart", value.encode(), **{"Holdfast-Context": context})
     return {"objects": objects, "siblings": {"siblings/cart": values}, "multipart_etag": done["ETag"],
-            "open_upload": {"key": "still-open", "id": upload, "part_etag": part}}
+            "open_upload": {"key": "still-open", "id": upload, "part_etag": part}, **store_versions(s3, environment)}
 
 
 def main(binary, archive):

@@ -1,10 +1,12 @@
 """Upgrades three nodes and a gateway one after the other, under load, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade --from OLD_BINARY` runs it. The old program must be one without conditional
-writes, because the script expects them to be refused until the last node is upgraded.
+`cargo xtask upgrade --from OLD_BINARY` runs it. The old program must be one without versions, such as
+commit 636796c or a876baf. What it lacks must be refused until the last node is upgraded.
 """
 
 import itertools
+import json
+import subprocess
 import sys
 import threading
 import time
@@ -20,8 +22,9 @@ sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ("clien
 import boto3
 import harness
 import nodes
-from gateway import Gateway
+from gateway import FREE_PORTS, SEEDS, Gateway
 from harness import KIB, check, random_bytes
+from members import log, until
 from rest import Rest
 from s3_wire import Client, Signer, etag
 
@@ -36,6 +39,7 @@ READER = b'{"name": "reader", "rights": ["read"]}'
 PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
 # An old node learns of a change some time after the answer.
 LEARNS_S_MAX = 10
+ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
 def write(writer: int, stop: threading.Event) -> dict[str, bytes]:
@@ -163,6 +167,78 @@ def deleted_bucket_is_refused_at_once() -> None:
         assert client.ask("PUT", body=b"late").status in (404, 503) and time.monotonic() - began < 5
 
 
+def store_formats() -> list[str]:
+    return [Path(f"{nodes.DATA}/node-{node}/data/store/FORMAT").read_text().split()[1] for node in range(NODES)]
+
+
+def versioning_is_refused(upgraded: int) -> None:
+    for url in (*URLS[:upgraded], EARLY_GATEWAY.s3):
+        enabling = Client(url, BUCKET).ask("PUT", "versioning", body=ENABLED, key="")
+        creating = Client(url, "too-early").ask("PUT", "", {"x-amz-bucket-object-lock-enabled": "true"}, key="")
+        for response in (enabling, creating):
+            assert response.status == 503 and b"Upgrade all nodes" in response.body, response
+            named = [node for node in range(NODES) if f"node-{node} runs an older release".encode() in response.body]
+            assert url == EARLY_GATEWAY.s3 or named == list(range(upgraded, NODES)), response
+    assert store_formats() == ["1"] * NODES
+
+
+def restart_with(binary: str, node: int) -> None:
+    new, nodes.BINARY = nodes.BINARY, binary
+    try:
+        upgrade(node)
+    finally:
+        nodes.BINARY = new
+
+
+def node_can_go_back() -> None:
+    assert store_formats() == ["1"] * NODES
+    restart_with(OLD_BINARY, NODES - 1)
+    assert Client(URLS[NODES - 1], BUCKET).read("old/0/large") == OLD_BODIES["large"]
+    versioning_is_refused(NODES - 1)
+    upgrade(NODES - 1)
+
+
+def old_gateway_fails_safely() -> None:
+    """It has cached the bucket without versioning, so it would show a deleted object, and destroy the null version."""
+    old, new = Client(GATEWAY.s3, "cached"), Client(URLS[0], "cached")
+    old.ask("PUT", key="").expect("200")
+    old.put(b"null version")
+    new.ask("PUT", "versioning", body=ENABLED, key="").expect("200")
+    new.ask("DELETE").expect("204")
+    for method, key in (("GET", None), ("GET", ""), ("PUT", None), ("DELETE", None), ("DELETE", "")):
+        began = time.monotonic()
+        response = old.ask(method, key=key)
+        assert response.status >= 500 and time.monotonic() - began < 10, (method, key, response)
+    assert new.ask("GET", "versionId=null").expect("200").body == b"null version"
+    assert store_formats() == ["2"] * NODES
+
+
+def versions_work() -> None:
+    """The load goes on in this bucket."""
+    Client(GATEWAY.s3, BUCKET).ask("PUT", "versioning", body=ENABLED, key="").expect("200")
+    for index, url in enumerate(URLS):
+        client = Client(url, BUCKET)
+        client.key = f"kept/{index}"
+        client.put(b"a version")
+        assert client.ask("GET", "versionId=null").expect("200").body == b"before versioning"
+    listing = f"versions&prefix=load/{NODES}/"
+    until(lambda: set(client.ask("GET", listing, key="").expect("200").texts("VersionId")) - {"null"})
+
+
+def old_nodes_are_refused() -> None:
+    nodes.stop(0)
+    started = subprocess.run([OLD_BINARY, "dev", "start-node", "0", "--data", nodes.DATA], capture_output=True, text=True, timeout=120)
+    nodes.start(0)
+    assert started.returncode != 0 and "written by a newer Holdfast" in started.stdout + started.stderr + log(0), started
+    token = harness.run(nodes.BINARY, "cluster", "token", "--json")
+    join = [OLD_BINARY, "server", "--data", harness.WORK / "old-node", "--join", SEEDS, "--token", json.loads(token)["token"]]
+    for offset, port in enumerate(("s3", "rest", "node")):
+        join += [f"--{port}-bind", f"127.0.0.1:{FREE_PORTS + 30 + offset}"]
+    joined = subprocess.run(join, capture_output=True, text=True, timeout=120)
+    assert joined.returncode != 0 and "upgrade this node" in joined.stdout + joined.stderr, joined
+    assert len(APIS[1].json("GET", "/v1/cluster")["members"]) == NODES
+
+
 def upgrade(index: int) -> None:
     if index == NODES:
         GATEWAY.kill()
@@ -191,21 +267,35 @@ def check_stage(upgraded: int) -> None:
             assert all(member["state"] == "up" for member in members), members
             assert sum(member.get("clock_ahead_ms") is not None for member in members) == NODES - 1, members
     if upgraded < NODES:
-        with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
-            conditions_are_refused(upgraded)
-            policies_are_refused(upgraded)
+        with check(f"{stage}: versioning and object lock are refused with the reason"):
+            versioning_is_refused(upgraded)
+        if not HAD_ROUNDS:
+            with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
+                conditions_are_refused(upgraded)
+                policies_are_refused(upgraded)
         return
+    if upgraded == NODES and HAD_ROUNDS:
+        with check(f"{stage}: a node goes back to the old program, because no bucket has had versions"):
+            node_can_go_back()
     with check(f"{stage}: a key that may only read writes through no endpoint"):
         policies_hold(upgraded)
     with check(f"{stage}: conditions work on old objects, and strict buckets can be made"):
         for index in range(NODES) if upgraded == NODES else [NODES]:
             conditions_work(index)
+    if upgraded == NODES:
+        with check(f"{stage}: the old gateway neither reads nor changes a bucket with versions"):
+            old_gateway_fails_safely()
+    else:
+        with check(f"{stage}: versioning is enabled under load, and keeps what the old program stored"):
+            versions_work()
 
 
 first = Client(URLS[0], BUCKET)
 first.ask("PUT", key="").expect("200")
 for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.items()):
     first.put(content, key=f"old/{endpoint}/{size}")
+    first.put(b"before versioning", key=f"kept/{endpoint}")
+HAD_ROUNDS = first.ask("PUT", "", {"if-none-match": "*"}, key="conditional").status == 200
 OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
 nodes.BINARY = sys.argv[1]
@@ -227,14 +317,19 @@ with check("every write of the load was taken, and every endpoint returns the la
     for reader in (Client(url, BUCKET) for url in URLS):
         assert [key for key, body in expected.items() if reader.read(key) != body] == []
 
+with check("the old program neither starts on a store with versions, nor joins the cluster"):
+    old_nodes_are_refused()
+
 nodes.BINARY = OLD_BINARY
 LATE_GATEWAY = Gateway(2)
 with check("new nodes admit an old gateway, which refuses a put into a deleted bucket at once"):
     deleted_bucket_is_refused_at_once()
 
-with check("the first replacement of the gateway token ends old gateways, and new ones go on"):
+with check("the first replacement of the gateway token ends gateways of release 0.1.0, and new ones go on"):
+    Client(URLS[0], "without-versions").ask("PUT", key="").expect("200")
     APIS[0].json("POST", "/v1/secrets/gateway-token/replace")
-    Client(LATE_GATEWAY.s3, BUCKET).ask("PUT").expect("503")
+    if not HAD_ROUNDS:
+        Client(LATE_GATEWAY.s3, "without-versions").ask("PUT").expect("503")
     for gateway in (GATEWAY, EARLY_GATEWAY):
         Client(gateway.s3, BUCKET).put(b"new token")
 

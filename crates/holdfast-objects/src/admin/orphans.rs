@@ -217,6 +217,10 @@ impl ObjectRef<'_> {
                 wait_all: true,
                 ..WriteOptions::default()
             };
+            // A marker stays with the locked version that it hides.
+            if entry.is_marker && locked > 0 {
+                continue;
+            }
             // The round judges the lock, too, but it asks only a majority, which need not have the orphan.
             if self.is_locked(entry).await? {
                 locked += 1;
