@@ -33,7 +33,8 @@ class Commands:
         ours, theirs = pty.openpty()
         try:
             os.write(ours, f"{answer}\n".encode())
-            return subprocess.run([self.binary, *words], stdin=theirs, stdout=theirs, stderr=theirs, env=self.environment, timeout=60).returncode
+            streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
+            return subprocess.run([self.binary, *words], **streams, env=self.environment, timeout=60).returncode
         finally:
             os.close(ours)
             os.close(theirs)
@@ -91,7 +92,8 @@ def test_a_rewind_undoes_a_mistake_and_destroys_nothing(holdfast, work):
 
     assert holdfast.answering("yes", *rewind) == 0
     assert holdfast.contents("photos") == before | {"2026-drafts": "garbage"}
-    ids = [{(one["key"], one["version_id"]) for one in listing} for listing in (versions, holdfast.json("ls", "--versions", "-r", "photos"))]
+    rewound = holdfast.json("ls", "--versions", "-r", "photos")
+    ids = [{(one["key"], one["version_id"]) for one in listing} for listing in (versions, rewound)]
     assert ids[0] < ids[1] and len(ids[1] - ids[0]) == len(plan)
     assert "is as it was" in holdfast(*rewind)
     holdfast("rewind", "hf://photos", "--to", after, "--yes")
@@ -143,6 +145,20 @@ def test_versions_are_read_undeleted_and_removed_by_id(holdfast, work):
     assert [one["key"] for one in holdfast.json("ls", "--versions", "photos")] == ["film-other"]
 
 
+def test_an_odd_key_is_not_taken_for_another(holdfast):
+    plain, odd = "hf://photos/ab", "hf://photos/a\t\r\nb"
+    for uri in (plain, odd):
+        holdfast.put(uri, uri)
+    holdfast("bucket", "set", "photos", "--versioning")
+    holdfast("rm", odd)
+    holdfast("undelete", odd)
+    assert holdfast("cat", odd) == odd
+    holdfast("rm", "--version-id", "null", odd)
+    assert holdfast.contents("photos") == {"ab": plain}
+    holdfast("rm", "hf://photos/a $(b)")
+    assert "`holdfast undelete 'hf://photos/a $(b)'`" in holdfast("cat", "hf://photos/a $(b)", status=3)
+
+
 @pytest.mark.soak
 def test_settings_and_locks(holdfast):
     def settings(*flags):
@@ -170,6 +186,7 @@ def test_settings_and_locks(holdfast):
     assert "legal hold" in holdfast("history", "photos/held") and "compliance until" in holdfast("lock", "photos/strict")
     assert "not even the root key" in holdfast("lock", "photos/free", "--retain", "compliance:1d", status=2)
     assert "protects this version" in holdfast("lock", "photos/governed", "--retain", "governance:1d", status=5)
+    assert "add --bypass-governance" in holdfast("lock", "photos/governed", "--retain", "compliance:3d", "--yes", status=5)
     holdfast("lock", "photos/governed", "--retain", "governance:1d", "--bypass-governance")
     holdfast("lock", "photos/strict", "--retain", "off", "--bypass-governance", status=5)
 
@@ -199,8 +216,8 @@ def test_a_key_that_reads_and_writes_a_folder_brings_objects_back_and_destroys_n
     assert limited("cat", "photos/team/plan") == "first"
     limited("rm", "photos/team/plan", "--version-id", first["version_id"], status=5)
     limited("rm", "-r", "--all-versions", "--yes", "photos/team", status=5)
-    for refused in (("history", "photos/secret"), ("ls", "--at", "now", "photos"), ("rewind", "photos", "--to", "1h"), ("undelete", "photos/secret")):
-        limited(*refused, status=5)
+    for refused in ("history photos/secret", "ls --at now photos", "rewind photos --to 1h", "undelete photos/secret"):
+        limited(*refused.split(), status=5)
     assert len(holdfast.json("history", "photos/team/plan")) == 5
 
 
@@ -224,3 +241,19 @@ def test_histories_and_folders_that_are_longer_than_a_page(holdfast, cluster):
     assert [one["key"] for one in holdfast.json("ls", "photos")] == keys and holdfast("cat", "photos/0007") == "first"
     assert holdfast.json("rb", "--all-versions", "--yes", "photos")[0]["objects"] == 4_400
     assert holdfast("ls") == ""
+
+
+@pytest.mark.soak
+@pytest.mark.cluster(tls=True)
+def test_a_rewind_keeps_encryption_and_goes_on_past_an_object_that_it_cannot_read(holdfast, cluster):
+    holdfast("bucket", "set", "photos", "--versioning")
+    s3 = cluster.s3()
+    s3.put_object(Bucket="photos", Key="customer", Body=b"first", SSECustomerAlgorithm="AES256", SSECustomerKey=b"k" * 32)
+    s3.put_object(Bucket="photos", Key="sealed", Body=b"first", ServerSideEncryption="AES256", Metadata={"by": "anna"}, Tagging="a=b")
+    then = holdfast.last_change("photos")
+    holdfast("rm", "-r", "photos")
+    complaint = holdfast("rewind", "photos", "--to", then, "--yes", "--parallel", "1", status=1)
+    assert "warning: customer:" in complaint and "rewound: 1 object" in complaint
+    got = s3.get_object(Bucket="photos", Key="sealed")
+    assert (got["Body"].read(), got["ServerSideEncryption"], got["Metadata"], got["TagCount"]) == (b"first", "AES256", {"by": "anna"}, 1)
+    assert [one["key"] for one in holdfast.json("rewind", "photos", "--to", then, "--dry-run")[:-1]] == ["customer"]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{
-    DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningChange, VersioningJson, VersioningState,
+    DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningJson, VersioningState, VersioningUpdate,
 };
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::VersionId;
@@ -83,7 +83,7 @@ pub(crate) async fn change_settings(
     backend: &Backend,
     caller: &Caller,
     name: &str,
-    asked: &VersioningChange,
+    asked: &VersioningUpdate,
 ) -> ApiResult<VersioningAnswer> {
     let change = row_change(asked)?;
     let changes_lock = change.locks || change.default_retention.is_some();
@@ -129,7 +129,7 @@ pub(crate) async fn change_settings(
     Ok(answer(&bucket, &rules))
 }
 
-fn row_change(asked: &VersioningChange) -> ApiResult<versioning::VersioningChange> {
+fn row_change(asked: &VersioningUpdate) -> ApiResult<versioning::VersioningChange> {
     let refuse = |message: &str, advice| Err(Problem::bad_request(message, advice));
     if asked.object_lock == Some(false) {
         return refuse(

@@ -117,14 +117,14 @@ pub struct UndeletedObject {
 }
 
 /// The versions of some keys, for a client that may list them.
-pub struct History<'a> {
+pub struct VersionHistory<'a> {
     backend: &'a Backend,
     caller: &'a Caller,
     pub bucket: Arc<Bucket>,
     keys: KeyRange<'a>,
 }
 
-impl<'a> History<'a> {
+impl<'a> VersionHistory<'a> {
     pub async fn open(
         backend: &'a Backend,
         caller: &'a Caller,
@@ -247,7 +247,7 @@ impl<'a> History<'a> {
         bucket: &str,
         key: &str,
     ) -> RequestResult<UndeletedObject> {
-        let history = History::open(backend, caller, bucket, KeyRange::Key(key), PAGE_ENTRIES_MAX).await?;
+        let history = VersionHistory::open(backend, caller, bucket, KeyRange::Key(key), PAGE_ENTRIES_MAX).await?;
         history.require_versions()?;
         let (mut markers, mut next) = (Vec::new(), Some(VersionPosition::default()));
         let version = loop {
@@ -272,7 +272,9 @@ impl<'a> History<'a> {
                 .await
             {
                 Err(OperationError::Denied(_)) if history.bucket.settings.versioning.is_enabled() => {
-                    let bucket = backend.bucket(caller, bucket, WantedAction::put(key)).await?;
+                    let bucket = backend
+                        .bucket_for_restore(caller, bucket, WantedAction::put(key), version)
+                        .await?;
                     let object = backend.object(&bucket, key).by(caller);
                     let options = object.write_options(&caller.principal, "restore", None);
                     undeleted.version = object.restore(caller, version, options).await?.outcome.version;
@@ -307,7 +309,7 @@ impl<'a> History<'a> {
 
     /// A page of `keys`, which must lie within those that the client was judged for.
     async fn page_of(&self, keys: KeyRange<'_>, after: VersionPosition, count_max: u32) -> BackendResult<HistoryPage> {
-        let within = History {
+        let within = VersionHistory {
             bucket: Arc::clone(&self.bucket),
             keys,
             ..*self

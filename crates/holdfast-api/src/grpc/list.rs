@@ -11,7 +11,7 @@ use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::dot_text;
-use holdfast_objects::history::{History, KeyRange};
+use holdfast_objects::history::{KeyRange, VersionHistory};
 use holdfast_proto::v1;
 use tonic::Status;
 
@@ -143,7 +143,7 @@ impl ListPager {
             prefix: &self.request.prefix,
             delimiter: &self.request.delimiter,
         };
-        let history = History::open(&self.backend, caller, &self.bucket.name, keys, count_max).await?;
+        let history = VersionHistory::open(&self.backend, caller, &self.bucket.name, keys, count_max).await?;
         let page = history.page_at(at_ms, &self.request.after, count_max).await?;
         let objects = page.keys.into_iter().filter_map(|key| key.then);
         let objects = objects.map(|entry| v1::ListedObject {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, VersioningChange, VersioningState};
+use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, VersioningState, VersioningUpdate};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::{History, HistoryEntry, KeyStates, RewindStep};
+use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
 use holdfast_proto::v1;
 use holdfast_proto::v1::versions_server::Versions;
 use tonic::{Request, Response, Status};
@@ -53,7 +53,7 @@ impl Versions for Service {
     async fn undelete(&self, request: Request<v1::UndeleteRequest>) -> Result<Response<v1::UndeleteResponse>, Status> {
         let (caller, request) = (caller_of(&request)?, request.into_inner());
         validate_key(&request.key)?;
-        let undeleted = History::undelete(&self.0, &caller, &request.bucket, &request.key).await;
+        let undeleted = VersionHistory::undelete(&self.0, &caller, &request.bucket, &request.key).await;
         let undeleted = undeleted.map_err(status_of)?;
         Ok(Response::new(v1::UndeleteResponse {
             version_id: undeleted.version.to_string(),
@@ -122,7 +122,7 @@ fn settings(answer: &VersioningAnswer) -> v1::VersioningResponse {
     }
 }
 
-fn change_of(request: &v1::SetVersioningRequest) -> ApiResult<VersioningChange> {
+fn change_of(request: &v1::SetVersioningRequest) -> ApiResult<VersioningUpdate> {
     let state = v1::VersioningState::try_from(request.versioning)
         .map_err(|_| Problem::bad_request("versioning has an unknown value", "choose enabled or suspended"))?;
     let default_retention = request
@@ -131,7 +131,7 @@ fn change_of(request: &v1::SetVersioningRequest) -> ApiResult<VersioningChange> 
             let mode = mode_json(mode_of(mode)?);
             ApiResult::Ok(DefaultRetentionJson { mode, days, years })
         });
-    Ok(VersioningChange {
+    Ok(VersioningUpdate {
         versioning: match state {
             v1::VersioningState::Unspecified => None,
             v1::VersioningState::Off => Some(VersioningState::Off),
@@ -186,7 +186,7 @@ async fn list(
 ) -> ApiResult<v1::ListVersionsResponse> {
     let keys = key_range(request.only_key.as_deref(), &request.prefix, &request.delimiter)?;
     let count_max = page_entries(request.limit);
-    let history = History::open(backend, caller, &request.bucket, keys, count_max).await?;
+    let history = VersionHistory::open(backend, caller, &request.bucket, keys, count_max).await?;
     let after = position_of(
         backend,
         &history.bucket,
@@ -222,7 +222,7 @@ async fn restore(backend: &Backend, caller: &Caller, request: &v1::RestoreReques
     validate_key(&request.key)?;
     let version = named_version(&request.version_id)?;
     let bucket = backend
-        .bucket(caller, &request.bucket, WantedAction::put(&request.key))
+        .bucket_for_restore(caller, &request.bucket, WantedAction::put(&request.key), version)
         .await?;
     let object = backend.object(&bucket, &request.key).by(caller);
     let id = request.request_id.as_deref().map(str::as_bytes);
@@ -238,7 +238,7 @@ async fn plan_rewind(
 ) -> ApiResult<v1::PlanRewindResponse> {
     let (to_ms, count_max) = (unix_ms_of("to", request.to)?, page_entries(request.limit));
     let keys = key_range(request.only_key.as_deref(), &request.prefix, "")?;
-    let history = History::open(backend, caller, &request.bucket, keys, count_max).await?;
+    let history = VersionHistory::open(backend, caller, &request.bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &request.after, count_max).await?;
     Ok(v1::PlanRewindResponse {
         examined: page.keys.len() as u64,

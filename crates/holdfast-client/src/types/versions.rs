@@ -88,7 +88,7 @@ pub struct VersioningAnswer {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct VersioningChange {
+pub struct VersioningUpdate {
     /// `enabled` or `suspended`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versioning: Option<VersioningState>,

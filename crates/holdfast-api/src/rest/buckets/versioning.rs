@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::versions::{VersioningAnswer, VersioningChange};
+use holdfast_client::types::versions::{VersioningAnswer, VersioningUpdate};
 
 use super::InBucket;
 use crate::http::document;
@@ -32,7 +32,7 @@ pub(crate) async fn read(
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/versioning", operation_id = "change_bucket_versioning", tag = "buckets",
     params(InBucket),
-    request_body(content = VersioningChange, example = json!({"versioning": "enabled", "keep_versions_days": 30})),
+    request_body(content = VersioningUpdate, example = json!({"versioning": "enabled", "keep_versions_days": 30})),
     responses(
         (status = 200, description = "Changed", body = VersioningAnswer),
         BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
@@ -44,7 +44,7 @@ pub(crate) async fn change(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<VersioningAnswer>> {
-    let asked: VersioningChange = document(body).await?;
+    let asked: VersioningUpdate = document(body).await?;
     Ok(SortedJson(
         change_settings(&app.backend, &caller, &bucket, &asked).await?,
     ))

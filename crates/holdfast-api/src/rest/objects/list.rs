@@ -7,7 +7,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::History;
+use holdfast_objects::history::VersionHistory;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -81,7 +81,7 @@ pub(crate) async fn list(
 ) -> ApiResult<SortedJson<ObjectPage>> {
     if let Some(at) = at {
         let keys = key_range(key.as_deref(), &options.prefix, &options.delimiter)?;
-        let history = History::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
+        let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
         return page_at(&history, time_of("at", &at)?, &options).await;
     }
     if key.is_some() {
@@ -95,7 +95,7 @@ pub(crate) async fn list(
     page_of(&app.backend, &bucket, options).await
 }
 
-async fn page_at(history: &History<'_>, at_ms: u64, options: &ListOptions) -> ApiResult<SortedJson<ObjectPage>> {
+async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions) -> ApiResult<SortedJson<ObjectPage>> {
     let page = history.page_at(at_ms, &options.after, options.count_max()).await?;
     let objects = page.keys.into_iter().filter_map(|key| key.then);
     let objects = objects.map(|entry| ListedObjectJson {

@@ -10,7 +10,7 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::admin::orphans::deleted_bucket;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::History;
+use holdfast_objects::history::VersionHistory;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -122,7 +122,7 @@ pub(crate) async fn list_versions(
 ) -> ApiResult<SortedJson<VersionPageJson>> {
     let deleted = path.open(&app.backend, &caller)?;
     let keys = key_range(None, &options.prefix, &options.delimiter)?;
-    let history = History::of_orphans(&app.backend, &caller, deleted, keys);
+    let history = VersionHistory::of_orphans(&app.backend, &caller, deleted, keys);
     page_of_history(&app.backend, &history, &options, after_version).await
 }
 

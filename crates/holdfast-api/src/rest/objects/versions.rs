@@ -8,7 +8,7 @@ use holdfast_client::types::versions::{
 };
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::{History, HistoryEntry, KeyStates, RewindStep};
+use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -53,13 +53,13 @@ pub(crate) async fn list(
     Query(after_version): Query<AfterVersion>,
 ) -> ApiResult<SortedJson<VersionPageJson>> {
     let keys = key_range(key.as_deref(), &options.prefix, &options.delimiter)?;
-    let history = History::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
+    let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
     page_of_history(&app.backend, &history, &options, after_version).await
 }
 
 pub(super) async fn page_of_history(
     backend: &Backend,
-    history: &History<'_>,
+    history: &VersionHistory<'_>,
     options: &ListOptions,
     AfterVersion { after_version }: AfterVersion,
 ) -> ApiResult<SortedJson<VersionPageJson>> {
@@ -105,7 +105,7 @@ pub(crate) async fn undelete(
     caller: By,
     Target { bucket, key }: Target,
 ) -> ApiResult<SortedJson<Undeleted>> {
-    let undeleted = History::undelete(&app.backend, &caller, &bucket, &key).await?;
+    let undeleted = VersionHistory::undelete(&app.backend, &caller, &bucket, &key).await?;
     Ok(SortedJson(Undeleted {
         status: Success::Success,
         bucket,
@@ -149,7 +149,10 @@ pub(crate) async fn restore(
 ) -> ApiResult {
     let version = named_version(&query.version_id)?;
     let wanted = WantedAction::put_with(&key, &headers);
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = app
+        .backend
+        .bucket_for_restore(&caller, &bucket, wanted, version)
+        .await?;
     let object = app.backend.object(&bucket, &key).by(&caller);
     let options = WriteQuery::default().of(object, &caller, "restore", &headers).await?;
     let restored = object.restore(&caller, version, options).await?;
@@ -194,7 +197,7 @@ pub(crate) async fn plan_rewind(
 ) -> ApiResult<SortedJson<RewindPlan>> {
     let (to_ms, count_max) = (time_of("to", &query.to)?, page_entries(query.limit));
     let keys = key_range(key.as_deref(), &query.prefix, "")?;
-    let history = History::open(&app.backend, &caller, &bucket, keys, count_max).await?;
+    let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &query.after, count_max).await?;
     Ok(SortedJson(RewindPlan {
         status: Success::Success,

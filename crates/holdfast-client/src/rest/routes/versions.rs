@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::objects::{ObjectPage, WriteResultJson};
 use crate::types::versions::{
-    LockChange, LockJson, RewindPlan, Undeleted, VersionPageJson, VersioningAnswer, VersioningChange,
+    LockChange, LockJson, RewindPlan, Undeleted, VersionPageJson, VersioningAnswer, VersioningUpdate,
 };
 use crate::uri::HfUri;
 
@@ -40,7 +40,7 @@ impl RestClient {
     pub async fn change_versioning(
         &self,
         bucket: &str,
-        change: &VersioningChange,
+        change: &VersioningUpdate,
     ) -> Result<RestAnswer<VersioningAnswer>, Error> {
         self.ask(Call::new(Method::PUT, &["buckets", bucket, "versioning"]).json(change))
             .await
@@ -92,14 +92,14 @@ impl RestClient {
 
     /// Copies a version on top of its key. It takes as long as a copy: see [`RestClient::without_timeout`].
     pub async fn restore(&self, version: &HfUri) -> Result<RestAnswer<WriteResultJson>, Error> {
-        let path = ["buckets", &version.bucket, "restore", &version.key];
+        let path = ["buckets", &version.bucket, "restore", key_segment(version)?];
         self.ask(Call::new(Method::POST, &path).query(&version_query(version, false)))
             .await
     }
 
     /// Removes the delete markers that hide an object.
     pub async fn undelete(&self, uri: &HfUri) -> Result<RestAnswer<Undeleted>, Error> {
-        self.ask(Call::new(Method::POST, &["buckets", &uri.bucket, "undelete", &uri.key]).repeatable())
+        self.ask(Call::new(Method::POST, &["buckets", &uri.bucket, "undelete", key_segment(uri)?]).repeatable())
             .await
     }
 
@@ -112,7 +112,7 @@ impl RestClient {
         if version.version.is_none() {
             return Err(Error::usage(format!("{version} names no version"), "add a version id"));
         }
-        let path = ["buckets", &version.bucket, "objects", &version.key];
+        let path = ["buckets", &version.bucket, "objects", key_segment(version)?];
         let query = version_query(version, bypass_governance);
         self.ask(Call::new(Method::DELETE, &path).query(&query).repeatable())
             .await
@@ -133,6 +133,17 @@ impl RestClient {
         let query = version_query(of, bypass_governance);
         self.ask(Call::new(Method::PUT, &path).query(&query).json(change)).await
     }
+}
+
+/// A listing may bring the keys `.` and `..`, which a URL cannot carry even as one encoded segment.
+fn key_segment(uri: &HfUri) -> Result<&str, Error> {
+    if matches!(uri.key.as_str(), "." | "..") {
+        return Err(Error::new(
+            format!("a URL cannot name {uri}"),
+            "change or remove the versions of this key with `aws s3api`, and run the command again",
+        ));
+    }
+    Ok(&uri.key)
 }
 
 pub(super) fn version_query(uri: &HfUri, bypass_governance: bool) -> Vec<(&'static str, &str)> {

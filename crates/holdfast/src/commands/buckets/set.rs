@@ -11,7 +11,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::buckets::{NewConfiguration, OwnershipChange};
-use holdfast_client::types::versions::{VersioningChange, VersioningJson, VersioningState};
+use holdfast_client::types::versions::{VersioningJson, VersioningState, VersioningUpdate};
 use holdfast_client::{ErrorKind, field};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
@@ -183,7 +183,7 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
 async fn plan_versioning(
     args: &BucketSetArgs,
     rest: &RestClient,
-) -> Result<(Option<VersioningJson>, Option<VersioningChange>), Failure> {
+) -> Result<(Option<VersioningJson>, Option<VersioningUpdate>), Failure> {
     let before = match rest.versioning(&args.bucket).await {
         Ok(answer) => answer.settings,
         Err(_) if !args.versions.is_given() && args.keep_versions.is_none() => return Ok((None, None)),
@@ -227,7 +227,7 @@ enum BucketChange {
     /// The name of a configuration, and its new document. Without a document, it is removed.
     Configuration(&'static str, Option<NewConfiguration>),
     UnsignedWrites(bool),
-    Versioning(VersioningChange),
+    Versioning(VersioningUpdate),
 }
 
 async fn store(rest: &RestClient, bucket: &str, changes: Vec<BucketChange>) -> Result<(), Failure> {

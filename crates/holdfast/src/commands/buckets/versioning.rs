@@ -2,7 +2,7 @@
 
 use clap::Args;
 use holdfast_client::types::versions::{
-    DefaultRetentionJson, RetentionModeJson, VersioningChange, VersioningJson, VersioningState,
+    DefaultRetentionJson, RetentionModeJson, VersioningJson, VersioningState, VersioningUpdate,
 };
 
 use crate::commands::arguments::{DAY_S, OrOff, duration_s, or_off};
@@ -85,9 +85,9 @@ impl VersioningArgs {
 }
 
 /// The request that changes only what differs, so that it needs no other rights.
-pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningChange {
+pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningUpdate {
     let has_other_retention = after.default_retention != before.default_retention;
-    VersioningChange {
+    VersioningUpdate {
         versioning: (after.versioning != before.versioning).then_some(after.versioning),
         object_lock: (after.object_lock != before.object_lock).then_some(true),
         default_retention: after.default_retention.filter(|_| has_other_retention),
@@ -98,7 +98,7 @@ pub fn change(before: VersioningJson, after: VersioningJson) -> VersioningChange
 }
 
 /// Asks before a default retention in the mode compliance.
-pub fn confirm_compliance(bucket: &str, change: &VersioningChange) -> Result<(), Failure> {
+pub fn confirm_compliance(bucket: &str, change: &VersioningUpdate) -> Result<(), Failure> {
     match change.default_retention {
         Some(retention) if retention.mode == RetentionModeJson::Compliance => confirm(
             &format!(
