@@ -125,9 +125,10 @@ for archive in ARCHIVES:
             read_all(release, s3)
             assert s3.get_object(Bucket="plain", Key=KEPT)["Body"].read() == b"new"
         if "steps" in release.expected:
-            receiver = Receiver(WEBHOOK_PORT)
-            with check(f"{archive.name}: keys, policies, settings and encrypted objects answer as they did"):
+            receiver = Receiver(WEBHOOK_PORT) if "events" in release.expected else None
+            with check(f"{archive.name}: keys, settings, versions and encrypted objects answer as they did"):
                 release.repeat_recorded_calls()
+        if "events" in release.expected:
             with check(f"{archive.name}: the events that were queued arrive"):
                 events = release.expected["events"]
                 [authorization] = {event.pop("Authorization") for event in events}
@@ -145,6 +146,9 @@ for archive in ARCHIVES:
             change(rest, "drain", "node-1", "node-2", HOLDFAST_ADMIN_TOKEN=token)
             assert members_up(rest, HOLDFAST_ADMIN_TOKEN=token) == {"node-3": True}
             read_all(release, harness.s3_client("http://127.0.0.1:8230"))
+            if "steps" in release.expected:
+                release.environment.update(HOLDFAST_S3_ENDPOINTS="http://127.0.0.1:8230", HOLDFAST_REST_ENDPOINTS=rest)
+                release.repeat_recorded_calls()
     finally:
         release.stop()
 

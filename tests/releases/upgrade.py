@@ -239,6 +239,18 @@ def old_nodes_are_refused() -> None:
     assert len(APIS[1].json("GET", "/v1/cluster")["members"]) == NODES
 
 
+def old_gateway_cannot_delete_pinned_key() -> None:
+    """It knows no pins, so the nodes must refuse its write."""
+    client = Client(URLS[0], "vault")
+    client.ask("PUT", "", {"x-amz-bucket-object-lock-enabled": "true"}, key="").expect("200")
+    APIS[0].json("PUT", "/v1/encryption-keys/pinned")
+    sealed = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": "pinned"}
+    client.put(b"secret", sealed)
+    harness.s3_client().put_object_legal_hold(Bucket=client.bucket, Key=client.key, LegalHold={"Status": "ON"})
+    status, _, body = LATE_GATEWAY.api.ask("DELETE", "/v1/encryption-keys/pinned")
+    assert status == 409 and client.read() == b"secret", (status, body)
+
+
 def upgrade(index: int) -> None:
     if index == NODES:
         GATEWAY.kill()
@@ -324,6 +336,10 @@ nodes.BINARY = OLD_BINARY
 LATE_GATEWAY = Gateway(2)
 with check("new nodes admit an old gateway, which refuses a put into a deleted bucket at once"):
     deleted_bucket_is_refused_at_once()
+
+if HAD_ROUNDS:
+    with check("an old gateway cannot delete the key of a locked version"):
+        old_gateway_cannot_delete_pinned_key()
 
 with check("the first replacement of the gateway token ends gateways of release 0.1.0, and new ones go on"):
     Client(URLS[0], "without-versions").ask("PUT", key="").expect("200")
