@@ -443,3 +443,49 @@ def test_a_write_with_a_context_is_refused(site):
         answer = site.rest(method, f"{bucket}/objects/k", headers={"Holdfast-Context": context})
         assert answer.status_code == 400 and "context" in answer.text
     assert read(site.root, Bucket=bucket, Key="k") == b"one"
+
+
+def test_a_repeated_call_with_another_body_of_the_same_md5_does_not_meet_a_locked_version(site):
+    # The collision that Wang and Yu published in 2005: the two bodies differ in six bits.
+    first = bytes.fromhex(
+        "d131dd02c5e6eec4693d9a0698aff95c2fcab58712467eab4004583eb8fb7f8955ad340609f4b30283e488832571415a085125e8f7cdc99fd91dbdf280373c5b"
+        "d8823e3156348f5bae6dacd436c919c6dd53e2b487da03fd02396306d248cda0e99f33420f577ee8ce54b67080a80d1ec69821bcb6a8839396f9652b6ff72a70"
+    )
+    second = bytes(byte ^ 0x80 * (place % 64 in (19, 45, 59)) for place, byte in enumerate(first))
+    bucket, retrying = site.bucket("Locked"), site.cluster.s3()
+
+    def same_call(request, **_):
+        request.headers["amz-sdk-invocation-id"] = "one-call"
+
+    retrying.meta.events.register("before-send.s3.PutObject", same_call)
+    locked = {"ServerSideEncryption": "AES256", **retained("COMPLIANCE")}
+    versions = [put(retrying, bucket, body, **locked) for body in (first, second, first)]
+    assert len({site.root.head_object(**version)["ETag"] for version in versions}) == 1
+    assert [read(site.other, **version) for version in versions] == [first, second, first]
+    assert versions[0] == versions[2] and len(ids(site.root, bucket)) == 2
+
+
+def test_a_policy_judges_a_restore_by_the_encryption_of_its_version(site):
+    bucket = site.bucket()
+    plain, encrypted = put(site.root, bucket), put(site.root, bucket, ServerSideEncryption="AES256")
+    for operator, allowed, refused in (("StringNotEquals", encrypted, plain), ("StringEquals", plain, encrypted)):
+        deny = statement("Deny", "PutObject", Principal="*", Condition={operator: {"s3:x-amz-server-side-encryption": "AES256"}})
+        site.root.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, deny))
+        answers = [site.rest("POST", f"{bucket}/restore/k?version_id={version['VersionId']}") for version in (allowed, refused)]
+        assert [answer.status_code for answer in answers] == [201, 403]
+
+
+def test_a_retention_may_end_on_the_last_day_of_the_year_9999(site):
+    version = put(site.root, site.bucket("Locked"), ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate="9999-12-31T23:59:59Z")
+    assert site.root.get_object_retention(**version)["Retention"]["RetainUntilDate"] >= datetime(9999, 12, 30, tzinfo=UTC)
+    assert refusal(site.root.delete_object, **version) == DENIED
+
+
+def test_a_bucket_without_versioning_continues_its_versions_behind_null(site):
+    bucket = site.bucket(None)
+    for key in "ab":
+        put(site.root, bucket, key=key)
+    page = site.root.list_object_versions(Bucket=bucket, MaxKeys=1)
+    assert (page["NextKeyMarker"], page["NextVersionIdMarker"]) == ("a", "null")
+    rest = site.root.list_object_versions(Bucket=bucket, KeyMarker="a", VersionIdMarker="null")
+    assert [version["Key"] for version in rest["Versions"]] == ["b"]

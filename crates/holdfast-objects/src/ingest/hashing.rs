@@ -32,9 +32,9 @@ pub(super) struct InPlace {
 }
 
 impl InPlace {
-    pub(super) fn new(declared: &DeclaredDigests) -> Self {
+    pub(super) fn new(declared: &DeclaredDigests, wants_sha256: bool) -> Self {
         Self {
-            body: BodyHasher::new(declared.sha256.is_some()),
+            body: BodyHasher::new(wants_sha256 || declared.sha256.is_some()),
             checksum: declared.algorithm.map(ChecksumHasher::new),
         }
     }

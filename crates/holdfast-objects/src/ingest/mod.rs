@@ -59,6 +59,8 @@ pub struct ReceivedBody {
     pub(crate) key: Option<Arc<BodyKey>>,
     /// The MD5 in hex, unless the key hides it.
     pub etag: String,
+    /// Only if the receiver has asked for it.
+    pub(crate) sha256: Option<[u8; 32]>,
     pub checksum: Option<Checksum>,
 }
 
@@ -81,6 +83,7 @@ impl<S> IncomingBody<S> {
         mut self,
         mut writer: ChunkedWriter,
         key: Option<Arc<BodyKey>>,
+        wants_sha256: bool,
         idle_timeout: Duration,
         fits: impl Fn(u64) -> F,
     ) -> Result<ReceivedBody, E>
@@ -103,7 +106,7 @@ impl<S> IncomingBody<S> {
         let mut sealer = key
             .as_ref()
             .map(|key| Box::new(BlockSealer::new(key, writer.upload_part().unwrap_or(WHOLE))));
-        let mut hashing = Hashing::Small(InPlace::new(&self.declared));
+        let mut hashing = Hashing::Small(InPlace::new(&self.declared, wants_sha256));
         let mut idle_timeout = IdleTimeout::new(idle_timeout, writer.is_memory_wanted());
         let mut size = 0_u64;
         while let Some(piece) = idle_timeout
@@ -160,6 +163,7 @@ impl<S> IncomingBody<S> {
                 .as_ref()
                 .map_or_else(|| hex(&digests.md5), |key| key.etag(&digests.md5)),
             key,
+            sha256: digests.sha256.filter(|_| wants_sha256),
             checksum: digests.checksum,
         })
     }

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use futures_core::Stream;
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{PutOutcome, PutValue};
 use holdfast_node::cluster::ChunkedWriter;
@@ -95,6 +96,7 @@ impl ObjectRef<'_> {
         body.receive(
             writer.charged_to(self.tenant()),
             key,
+            self.bucket.settings.versioning == Versioning::Locked,
             self.backend.body_idle_timeout,
             fits,
         )
@@ -106,15 +108,19 @@ impl ObjectRef<'_> {
         self,
         received: ReceivedBody,
         mut headers: Vec<(String, String)>,
-        options: WriteOptions,
+        mut options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         let ReceivedBody {
             writer,
             size,
             etag,
+            sha256,
             checksum,
             key,
         } = received;
+        if let Some(sha256) = &sha256 {
+            options.request = request_id::for_body(options.request, sha256);
+        }
         self.events().require_room(options.event).await?;
         let admission = self.quotas().take(QuotaDemand::Object(size, Some(&options))).await?;
         if let Some(checksum) = &checksum {

@@ -5,23 +5,60 @@
 //!
 //! **Invariant**: a restore removes and replaces nothing, so it needs a bucket whose versioning is enabled.
 
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::ManifestPart;
 use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
 use holdfast_s3::model::checksum::{Checksum, ChecksumType, UploadChecksum};
 use holdfast_s3::model::digests::DeclaredDigests;
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
 use holdfast_s3::operation::objects::CopyChanges;
+use http::HeaderMap;
 
 use super::copy::{SourceObject, blame_source};
 use super::{CommittedObject, ObjectRef};
 use crate::access::{Caller, WantedAction};
-use crate::attributes::{self, Attributes, StoredHeaders};
-use crate::error::BackendResult;
+use crate::attributes::{self, Attributes, StoredHeaders, shown_encryption};
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
 
+/// The headers by which a put would ask for the encryption that a version has. Policies judge a restore by them.
+fn encryption_request(stored: &[(String, String)]) -> HeaderMap {
+    let lines = shown_encryption(stored).filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
+    lines.collect()
+}
+
+impl Backend {
+    /// The bucket, if the client may do this put. Where a policy demands encryption, that of the version counts.
+    pub async fn bucket_for_restore(
+        &self,
+        caller: &Caller,
+        name: &str,
+        put: WantedAction<'_>,
+        version: VersionId,
+    ) -> BackendResult<Arc<Bucket>> {
+        let as_encrypted = async || {
+            let opened = self
+                .open_object(caller, name, WantedAction::get(put.key).at(Some(version)))
+                .await?;
+            let found = opened.object().get(WantedBodies::None).await?;
+            let headers = encryption_request(&found.sibling.content.headers);
+            self.bucket(caller, name, WantedAction::put_with(put.key, &headers))
+                .await
+        };
+        match self.bucket(caller, name, put).await {
+            Err(denied @ OperationError::Denied(_)) => Box::pin(as_encrypted()).await.map_err(|_| denied),
+            judged => judged,
+        }
+    }
+}
+
 impl ObjectRef<'_> {
-    /// The caller must have been judged for a put. Whether it may read the old version is judged here.
+    /// The bucket must come from [`Backend::bucket_for_restore`]. The read of the old version is judged here.
     pub async fn restore(
         self,
         caller: &Caller,
@@ -44,7 +81,8 @@ impl ObjectRef<'_> {
         let encryption = Attributes::new(old).encryption();
         let target = (self.at(None).by(caller)).with_encryption(encryption.as_ref().or(self.encryption));
         let mut headers = Vec::from_iter(old.iter().filter(|(name, _)| name == WEBSITE_REDIRECT).cloned());
-        let wanted = WantedAction::put(self.key);
+        let request = encryption_request(old);
+        let wanted = WantedAction::put_with(self.key, &request);
         target.add_acl(caller, wanted, &mut headers).await?;
         let tags = tags.unwrap_or_default();
         target.inherit_tags(caller, wanted, &tags, &mut headers).await?;

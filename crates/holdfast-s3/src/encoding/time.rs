@@ -47,7 +47,14 @@ pub fn parse_iso_date(text: &str) -> Option<u64> {
 /// The same in Unix milliseconds.
 #[must_use]
 pub fn parse_iso_date_ms(text: &str) -> Option<u64> {
-    Some(text.parse::<Timestamp>().ok()?.as_millisecond().max(0).unsigned_abs())
+    // People write 9999-12-31 for "never", but a `Timestamp` ends 26 hours before the end of that year.
+    let last = || {
+        format!("9998{}", text.strip_prefix("9999")?)
+            .parse()
+            .ok()
+            .map(|_: Timestamp| Timestamp::MAX)
+    };
+    Some(text.parse().ok().or_else(last)?.as_millisecond().max(0).unsigned_abs())
 }
 
 /// Unix seconds of a time in any of the three forms of RFC 9110 §5.6.7, or in that of mail

@@ -84,7 +84,9 @@ impl ObjectRef<'_> {
             .await?;
         let writer = ChunkedWriter::part(&self.backend.client, self.bucket.settings, self.unjudged().object_key());
         let writer = writer.charged_to(self.tenant());
-        let received = body.receive(writer, key, self.backend.body_idle_timeout, fits).await?;
+        let received = body
+            .receive(writer, key, false, self.backend.body_idle_timeout, fits)
+            .await?;
         Ok(self.commit_part(UploadId(upload.id), number, received).await?)
     }
 
