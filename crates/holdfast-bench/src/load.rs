@@ -308,13 +308,9 @@ async fn perform(
             let key = objects.locate(client, shuffled(loaded.skipped + index, loaded.count));
             client.get(&key, small_bytes).await
         }
-        Work::ListPage => {
+        Work::ListPage | Work::ListVersions => {
             let key = objects.locate(client, chooser.below(loaded.count));
-            client.list(&key).await
-        }
-        Work::ListVersions => {
-            let key = objects.locate(client, chooser.below(loaded.count));
-            client.list_versions(&key).await
+            client.list(&key, work == Work::ListVersions).await
         }
         Work::PutMedium => {
             let sent = client

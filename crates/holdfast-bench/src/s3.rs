@@ -145,15 +145,14 @@ impl BenchClient {
         )))
     }
 
-    /// Lists up to 1,000 keys. Returns the length of the response.
-    pub async fn list(&mut self, start_after: &str) -> Result<u64, RequestFailure> {
-        let query = format!("list-type=2&max-keys=1000&start-after={}", encoded(start_after, false));
-        Ok(self.list_by(&query, 0).await?.body_bytes)
-    }
-
-    /// Lists up to 1,000 versions. Returns the length of the response.
-    pub async fn list_versions(&mut self, key_marker: &str) -> Result<u64, RequestFailure> {
-        let query = format!("key-marker={}&max-keys=1000&versions=", encoded(key_marker, false));
+    /// Lists up to 1,000 keys, or versions, after a key. Returns the length of the response.
+    pub async fn list(&mut self, after: &str, lists_versions: bool) -> Result<u64, RequestFailure> {
+        let after = encoded(after, false);
+        let query = if lists_versions {
+            format!("key-marker={after}&max-keys=1000&versions=")
+        } else {
+            format!("list-type=2&max-keys=1000&start-after={after}")
+        };
         Ok(self.list_by(&query, 0).await?.body_bytes)
     }
 
