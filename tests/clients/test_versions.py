@@ -303,7 +303,7 @@ def configurations(half: Half) -> None:
     b.set_versioning("Enabled")
     assert error_of(b.put, **locked("GOVERNANCE")) == error_of(b.retain, mode="GOVERNANCE", until=TOMORROW) == NOT_LOCKABLE
     assert error_of(b.get_object_retention) == error_of(b.get_object_legal_hold) == NOT_LOCKABLE
-    assert error_of(b.delete_object, **BYPASS) == error_of(b.delete_objects, Delete={"Objects": [{"Key": "k"}]}, **BYPASS) == INVALID
+    assert b.delete_object(**BYPASS)["DeleteMarker"]
     b.set_default()
     assert b.get_object_lock_configuration()["ObjectLockConfiguration"] == {"ObjectLockEnabled": "Enabled"}
     assert error_of(b.set_versioning, status="Suspended") == WRONG_STATE

@@ -75,13 +75,11 @@ impl Call {
         Ok(empty(StatusCode::OK))
     }
 
-    /// Whether a deletion asks to bypass governance retention. Like AWS, this refuses the header in a bucket
-    /// without object lock, whatever its value.
+    /// Whether a deletion asks to bypass governance retention. AWS refuses the header in a bucket without object
+    /// lock. Here it has no effect, because programs that empty buckets send it to all of them.
     pub(super) fn deletion_asks_bypass(&self, bucket: &Bucket) -> S3Result<bool> {
-        match asks_for_bypass(&self.request.head.headers)? {
-            Some(_) if bucket.settings.versioning != Versioning::Locked => Err(S3Error::nothing_to_bypass()),
-            asked => Ok(asked.unwrap_or(false)),
-        }
+        let asked = asks_for_bypass(&self.request.head.headers)?;
+        Ok(asked == Some(true) && bucket.settings.versioning == Versioning::Locked)
     }
 }
 

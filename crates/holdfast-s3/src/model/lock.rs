@@ -163,12 +163,6 @@ impl S3Error {
     }
 
     #[must_use]
-    pub fn nothing_to_bypass() -> Self {
-        let message = format!("{BYPASS_HEADER} is only applicable to Object Lock enabled buckets.");
-        invalid(BYPASS_HEADER, &message)
-    }
-
-    #[must_use]
     pub fn lock_needs_versioning() -> Self {
         InvalidBucketState.because("Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration")
     }
