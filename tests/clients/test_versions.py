@@ -303,7 +303,7 @@ def configurations(half: Half) -> None:
     b.set_versioning("Enabled")
     assert error_of(b.put, **locked("GOVERNANCE")) == error_of(b.retain, mode="GOVERNANCE", until=TOMORROW) == NOT_LOCKABLE
     assert error_of(b.get_object_retention) == error_of(b.get_object_legal_hold) == NOT_LOCKABLE
-    assert b.delete_object(**BYPASS)["DeleteMarker"]
+    assert b.delete_object(VersionId=b.delete_object(**BYPASS)["VersionId"], **BYPASS)["DeleteMarker"]
     b.set_default()
     assert b.get_object_lock_configuration()["ObjectLockConfiguration"] == {"ObjectLockEnabled": "Enabled"}
     assert error_of(b.set_versioning, status="Suspended") == WRONG_STATE
