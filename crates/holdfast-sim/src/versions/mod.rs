@@ -71,7 +71,7 @@ impl VersionClients {
     }
 
     fn next_call(&mut self, world: &World) -> Option<Call> {
-        if self.phase == Phase::Preparing && self.planned.is_empty() {
+        if self.phase == Phase::Preparing && self.has_probed() {
             self.phase = Phase::Working;
         }
         if self.phase != Phase::Working {

@@ -189,7 +189,7 @@ pub(super) fn listed(
         });
         let (records, mut key) = (records.collect::<Vec<Record>>(), bucket.key(name));
         key.bucket = list.settings.id;
-        // A round cannot tell a client that its version is gone, so listings are how it learns.
+        // Only a listing tells clients of versions whose puts got no answer.
         if list.what != Listed::Objects && list.delimiter.is_empty() && key.bucket == bucket.settings().id {
             bucket
                 .seen

@@ -167,9 +167,14 @@ impl World {
     pub fn dead_chunk(&self) -> Option<String> {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
+        // No home collects in a bucket whose name was used again.
+        let is_past = |bucket| {
+            let mut members = self.members.iter();
+            members.any(|of| matches!(&of.process, Process::Up(node) if node.registry().is_past(bucket)))
+        };
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms)
-            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms))
-            .or_else(|| forgotten::check_no_closed_upload(&disks))
+            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms, is_past))
+            .or_else(|| forgotten::check_no_closed_upload(&disks, is_past))
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
     }
 
@@ -302,6 +307,8 @@ impl World {
             envelope.message,
             Message::Round { .. } | Message::Read { .. } | Message::List { .. }
         );
+        // A version that only some homes have is what makes gets and listings ask twice.
+        let is_at_risk = is_at_risk || monitor.versions.is_some() && matches!(envelope.message, Message::Write(_));
         let is_racing = monitor.chosen.is_some() || monitor.versions.is_some() && self.faults_from_us.is_some();
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.disturb_change(monitor, [from, to], &envelope.message)

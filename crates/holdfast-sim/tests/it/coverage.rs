@@ -26,3 +26,18 @@ fn some_seeds_hold_and_meet_every_situation() {
     }
     panic!("never in {SEEDS_MAX} seeds: {unmet:?}");
 }
+
+#[test]
+fn some_seeds_with_versions_hold_and_replay() {
+    for (seed, members) in [(0, false), (1, false), (2, true)] {
+        let options = RunOptions {
+            versions: true,
+            members,
+            ..RunOptions::default()
+        };
+        let report = run(seed, options);
+        assert_eq!(report.violations, [], "seed {seed}");
+        assert!(report.coverage.count(Situation::VersionsListed) > 0);
+        assert_eq!(run(seed, options).hash, report.hash);
+    }
+}
