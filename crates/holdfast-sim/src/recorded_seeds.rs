@@ -50,6 +50,15 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::DroppedUnconfirmed, 1),
     (Planted::HintsNotRedirected, 2),
     (Planted::GoodbyeAfterFailure, 28),
+    (Planted::VersionIdIgnoresContent, 0),
+    (Planted::VersionsMergedByContext, 50),
+    (Planted::VersionNotLifted, 4),
+    (Planted::StaleSettingsAccepted, 0),
+    (Planted::VersionPartsUnnamed, 1),
+    (Planted::AmendmentLostInMerge, 0),
+    (Planted::MarkerCollected, 1),
+    (Planted::MarkersLookEmpty, 2),
+    (Planted::NewestNameBelieved, 5),
 ];
 
 /// The seed that caught a fault when the table was last updated.

@@ -22,6 +22,7 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
+use crate::replica::rows::held::Held;
 use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row, load_page};
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
@@ -242,7 +243,13 @@ impl HandoverOp {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
         let (is_wanted, from) = (wanted_rows(step.buckets().homes(), step.me(), is_hint), from.to_vec());
         Load::scan(move |loader| {
-            for key in load_page(loader, space, &from, &is_wanted) {
+            let keys = load_page(loader, space, &from, &is_wanted);
+            if space == Space::Hints {
+                for held in [Held::AsHome, Held::AsStandIn] {
+                    Load::indexes_for_changes(held, keys.iter().filter_map(|key| place_of(key))).run(loader);
+                }
+            }
+            for key in keys {
                 match (space, parse_chunk_key(&key)) {
                     (Space::Hints, _) => load_for_moved_row(space, &key, KeyRows::ALL).run(loader),
                     (Space::ChunkHints, Some((partition, id))) => Load::chunk(partition, id).run(loader),
@@ -438,8 +445,7 @@ impl Operation<LayoutLayer> for HandoverOp {
             (Some(PageTask::Drop), ComparisonSubject::Rows(space)) => {
                 let of_offer = |offer: &Offer| load_for_moved_row(space, &offer.key, KeyRows::change(KeyChange::Drop));
                 let rows = self.offers.iter().filter(|_| space == Space::Rows);
-                let places: Vec<Place> = rows.filter_map(|offer| Some(Place::parse(&offer.key)?.0)).collect();
-                let indexes = Load::indexes_for_changes(&places);
+                let indexes = Load::indexes_for_changes(Held::AsHome, rows.filter_map(|offer| place_of(&offer.key)));
                 self.offers.iter().map(of_offer).fold(indexes, Load::and)
             }
             _ => Load::NONE,
@@ -565,4 +571,8 @@ impl Operation<LayoutLayer> for HandoverOp {
     fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
         Some(Self::finish(step))
     }
+}
+
+fn place_of(row: &[u8]) -> Option<Place> {
+    Place::parse(row).map(|(place, _)| place)
 }

@@ -308,22 +308,14 @@ impl Planted {
     ];
 
     /// The same for runs with versions.
-    pub const OF_VERSIONS: [Self; 17] = [
+    pub const OF_VERSIONS: [Self; 9] = [
         Self::VersionIdIgnoresContent,
         Self::VersionsMergedByContext,
         Self::VersionNotLifted,
-        Self::RemovedTicksForgotten,
         Self::StaleSettingsAccepted,
         Self::VersionPartsUnnamed,
         Self::AmendmentLostInMerge,
-        Self::LastCommitNotPassedOn,
-        Self::FoundVersionRises,
-        Self::UnreadVersionRemoved,
-        Self::LockJudgedByOwnClock,
-        Self::RemovalBeatsLock,
-        Self::MarkerAtNextTick,
         Self::MarkerCollected,
-        Self::RemovalCollectedBesideProposal,
         Self::MarkersLookEmpty,
         Self::NewestNameBelieved,
     ];

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use crate::replica::rows::Rows;
 use crate::replica::rows::counts::count_key;
+use crate::replica::rows::held::Held;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
@@ -61,7 +62,7 @@ impl MovedRows {
             .records
             .iter()
             .map(|(place, _)| Load::key(place, KeyRows::change(KeyChange::Any)));
-        let indexes = Load::indexes_for_changes(self.records.iter().map(|(place, _)| place));
+        let indexes = Load::indexes_for_changes(Held::AsHome, self.records.iter().map(|(place, _)| place.clone()));
         records.fold(Load::multipart(&self.multipart).and(indexes), Load::and)
     }
 }

@@ -310,13 +310,13 @@ impl Load {
         Self::range(held.index(), &from, &after_prefix(from.clone()), changes + 1)
     }
 
-    /// The same for a home that changes the records of several keys.
-    pub(crate) fn indexes_for_changes<'a>(places: impl IntoIterator<Item = &'a Place>) -> Self {
+    /// The same for a step that changes the records of several keys.
+    pub(crate) fn indexes_for_changes(held: Held, places: impl Iterator<Item = Place>) -> Self {
         let mut changes: BTreeMap<Place, usize> = BTreeMap::new();
-        for place in places.into_iter().filter(|place| !place.version.is_null()) {
+        for place in places.filter(|place| !place.version.is_null()) {
             *changes.entry(place.of_key()).or_default() += 1;
         }
-        let of_key = |(place, count)| Self::index_for_changes(Held::AsHome, &place, count);
+        let of_key = |(place, count)| Self::index_for_changes(held, &place, count);
         changes.into_iter().map(of_key).collect()
     }
 
