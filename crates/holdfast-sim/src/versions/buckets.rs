@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
+use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
@@ -138,6 +138,8 @@ impl Buckets {
         let n = plan.buckets.iter().map(|bucket| bucket.n).fold(3, u8::max);
         let all = kinds.into_iter().enumerate().map(|(number, (name, versioning))| {
             let (strict, is_doomed) = (name == "strict", name == "doomed");
+            // Once its name is used again, nodes take a bucket to have the default N, and repair no further copies.
+            let n = if is_doomed { N_DEFAULT } else { n };
             let row = Bucket {
                 name: name.to_owned(),
                 settings: BucketSettings {
