@@ -80,7 +80,8 @@ impl Error {
         Self::new(message, advice).kind(ErrorKind::Usage)
     }
 
-    pub(crate) fn with_advice(self, advice: impl Into<String>) -> Self {
+    #[must_use]
+    pub fn with_advice(self, advice: impl Into<String>) -> Self {
         Self {
             advice: advice.into(),
             ..self

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use holdfast_s3::limits::KEY_BYTES_MAX;
 
 use crate::error::Error;
+use crate::shell_quote::quote;
 
 /// A bucket, and perhaps a key or prefix in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,18 @@ pub enum KeyError {
     DotSegment,
 }
 
+/// Encodes a key for the path of a URL.
+pub(crate) fn encode_path(key: &str) -> String {
+    let mut text = String::with_capacity(key.len());
+    for byte in key.bytes() {
+        match byte {
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' => text.push(char::from(byte)),
+            byte => text.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    text
+}
+
 /// The ways in which a URI may begin.
 pub const SCHEMES: [&str; 2] = ["hf://", "s3://"];
 
@@ -58,6 +71,11 @@ impl HfUri {
     #[must_use]
     pub fn with_version(self, version: Option<String>) -> Self {
         Self { version, ..self }
+    }
+
+    /// The text for a command that the user may paste into a shell. Whoever wrote the object chose its key.
+    pub fn quoted(&self) -> String {
+        quote(&self.to_string())
     }
 
     /// The key, if this names an object.

@@ -12,7 +12,6 @@ mod failure;
 mod random_text;
 mod runtime;
 mod secret_file;
-mod shell_quote;
 mod terminal;
 
 // Layer: the settings of a server.

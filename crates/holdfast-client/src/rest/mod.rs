@@ -28,6 +28,7 @@ use crate::connection::{Credentials, Endpoints, error_chain, unverified_http};
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{error_of, problem_in, unreadable, wrong_port};
 use crate::s3::response::{is_retryable, policy_advice, wrong_clock};
+use crate::uri::encode_path;
 
 pub use admin_signature::admin_key_id;
 pub use answer::{AnswerField, RestAnswer};
@@ -301,10 +302,14 @@ pub(crate) async fn read_json(response: Response) -> Result<Value, Error> {
 
 fn address(endpoint: &Url, path: &[&str], query: &[(&str, &str)]) -> Url {
     let mut url = endpoint.clone();
-    // Only URLs like `mailto:` have no path segments, and `parse_endpoint` refuses those.
-    if let Ok(mut segments) = url.path_segments_mut() {
-        segments.pop_if_empty().push("v1").extend(path);
+    let mut text = format!("{}/v1", endpoint.path().trim_end_matches('/'));
+    // A URL would resolve `..`, and `Url` drops tabs and line breaks that are not encoded yet. Either way the request
+    // would reach something else.
+    for segment in path.iter().filter(|segment| !matches!(**segment, "." | "..")) {
+        text.push('/');
+        text.push_str(&encode_path(segment).replace('/', "%2F"));
     }
+    url.set_path(&text);
     if !query.is_empty() {
         url.query_pairs_mut().extend_pairs(query);
     }
@@ -321,6 +326,10 @@ mod tests {
         assert_eq!(
             address(&endpoint, &["buckets", "a/b"], &[]).as_str(),
             "http://127.0.0.1:9001/v1/buckets/a%2Fb"
+        );
+        assert_eq!(
+            address(&endpoint, &["a\t\r\nb", ".\t."], &[]).path(),
+            "/v1/a%09%0D%0Ab/.%09."
         );
         let url = address(&endpoint, &["locate"], &[("key", "a b&c")]);
         assert_eq!(url.query(), Some("key=a+b%26c"));

@@ -6,7 +6,7 @@ use crate::checksum::{CRC_HEADER, crc_text};
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::response::{body_text, check_document, element, etag_of, policy_advice, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
-use crate::uri::HfUri;
+use crate::uri::{HfUri, encode_path};
 
 /// What HEAD says about an object.
 #[derive(Debug)]
@@ -101,18 +101,6 @@ impl S3Client {
         let call = S3Request::object(Method::Delete, &to.bucket, &to.key).query("uploadId", id);
         self.send(call).await.map(drop)
     }
-}
-
-/// Encodes a key for a header that holds a URL path.
-fn encode_path(key: &str) -> String {
-    let mut text = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' => text.push(char::from(byte)),
-            byte => text.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    text
 }
 
 /// Escapes a key for XML. XML 1.0 cannot hold control characters, so they become references, as in

@@ -9,6 +9,7 @@ use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
+use crate::shell_quote::quote;
 
 /// The REST port answers a request for S3 with this header, which has the URL of the S3 port.
 pub const S3_ENDPOINT_HEADER: &str = "holdfast-s3-endpoint";
@@ -48,7 +49,7 @@ pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_ha
         .unwrap_or_else(|| failure_for(&code, &message, call))
         .with_code(&code);
     if is_deleted {
-        let at = target_of(call);
+        let at = quote(&target_of(call));
         return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
     }
     // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
@@ -188,7 +189,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
     match code {
         "AccessDenied" if message.contains("object lock") => Error::new(
             format!("a lock protects this version of {at}"),
-            format!("see its retention and legal hold with `holdfast history {at}`"),
+            format!("see its retention and legal hold with `holdfast history {}`", quote(&at)),
         )
         .kind(ErrorKind::Denied),
         "NoSuchBucket" => Error::new(
@@ -198,7 +199,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
         .kind(ErrorKind::NotFound),
         "NoSuchVersion" | "NotFound" | "MethodNotAllowed" if names_version => Error::new(
             format!("{at} has no such version, or it is a delete marker"),
-            format!("list its versions with `holdfast history {at}`"),
+            format!("list its versions with `holdfast history {}`", quote(&at)),
         )
         .kind(ErrorKind::NotFound),
         "NoSuchKey" | "NotFound" if call.key.is_some() => Error::new(
@@ -230,7 +231,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
         "InvalidBucketState" => not_strict(bucket),
         "PreconditionFailed" if call.writes() => Error::new(
             format!("{at} exists or has changed, so the condition does not hold"),
-            format!("see its ETag with `holdfast stat {at}`"),
+            format!("see its ETag with `holdfast stat {}`", quote(&at)),
         ),
         "InvalidBucketName" => Error::usage(
             format!("{bucket} is not a valid bucket name"),
@@ -302,8 +303,9 @@ pub fn policy_advice(message: &str) -> Option<&'static str> {
 
 pub fn quota_advice(bucket: &str) -> String {
     format!(
-        "delete objects, or ask the operator, who sees the usage with `holdfast bucket info hf://{bucket}` and \
-         `holdfast user list`, and raises a quota with `holdfast bucket set` or `holdfast user set`"
+        "delete objects (in a versioned bucket with `holdfast rm --all-versions`), or ask the operator, who sees the \
+         usage with `holdfast bucket info hf://{bucket}` and `holdfast user list`, \
+         and raises a quota with `holdfast bucket set` or `holdfast user set`"
     )
 }
 

@@ -7,12 +7,13 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use holdfast_client::shell_quote::quote;
+
 use crate::dev::cluster::{DevCluster, DevLock, DevState, make_dir};
 use crate::dev::start::StartedNode;
 use crate::dev::{StartArgs, certificate, env_file, start, stop};
 use crate::failure::Failure;
 use crate::random_text::random_text;
-use crate::shell_quote::quote;
 use crate::terminal::print::Printer;
 
 const NODES: usize = 3;

@@ -1,5 +1,6 @@
 //! What the operator sees of a node that has joined as a spare, was drained, or was removed.
 
+use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{Member, MemberRole};
 use holdfast_node::founding::same_address;
 use holdfast_node::runtime::{RunningNode, StartError};
@@ -7,7 +8,6 @@ use tracing::{error, info};
 
 use crate::failure::{Exit, Failure};
 use crate::server::signals::Signals;
-use crate::shell_quote::quote;
 
 /// Logs the command that puts a spare to use.
 pub fn log_next_step(node: &RunningNode) {

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use clap::Args;
 use holdfast_client::connection::Credentials;
 use holdfast_client::rest::RestClient;
+use holdfast_client::shell_quote::quote;
 use holdfast_client::types::cluster::MemberJson;
 use serde_json::{Value, json};
 
 use crate::commands::local_node::LocalNode;
 use crate::failure::Failure;
-use crate::shell_quote::quote;
 use crate::terminal::print::Printer;
 
 /// Print the endpoints and keys of this machine's cluster, for a shell

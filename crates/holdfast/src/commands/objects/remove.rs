@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_node::escape::escape_control;
 use serde_json::json;
 
 use crate::commands::connection::{RestUrlArgs, S3Args};
@@ -11,7 +12,7 @@ use crate::commands::objects::file_tree::as_folder;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
 use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::print::Printer;
+use crate::terminal::print::{Printer, note};
 
 /// Delete objects. A versioned bucket keeps their versions
 #[derive(Args, Debug)]
@@ -125,7 +126,7 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
             {
                 return Err(Failure::new(
                     format!("{uri} has no such version"),
-                    format!("list its versions with `holdfast history {uri}`"),
+                    format!("list its versions with `holdfast history {}`", uri.quoted()),
                 )
                 .exit(Exit::NotFound));
             }
@@ -148,7 +149,13 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         for keys in selections {
             purge.remove(&uri.bucket, keys, &mut print_removed).await?;
         }
-        purge.finish(&uri.bucket)?;
+        if purge.finish(&uri.bucket)? == 0 {
+            let hint = if rm.recursive { "" } else { "; a folder needs -r" };
+            note(format_args!(
+                "{} has no versions, so nothing was removed{hint}",
+                escape_control(&uri.to_string())
+            ));
+        }
     }
     out.finish()
 }

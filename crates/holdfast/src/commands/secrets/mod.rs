@@ -6,6 +6,7 @@ pub mod master_key;
 use clap::Subcommand;
 use holdfast_client::field;
 use holdfast_client::rest::RestClient;
+use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_node::cluster::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use holdfast_node::random::random_bytes;
@@ -17,7 +18,6 @@ use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
 use crate::failure::{Changes, Failure};
 use crate::secret_file;
-use crate::shell_quote::quote;
 use crate::terminal::print::{Printer, note, short_date, table};
 
 const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\

@@ -42,7 +42,10 @@ pub async fn run(args: HistoryArgs, json: bool) -> Result<(), Failure> {
     {
         return Err(Failure::new(
             format!("{uri} has no versions"),
-            format!("list those of a folder with `holdfast ls --versions -r {uri}`"),
+            format!(
+                "list those of a folder with `holdfast ls --versions -r {}`",
+                uri.quoted()
+            ),
         )
         .exit(Exit::NotFound));
     }

@@ -13,6 +13,9 @@ use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, short_date};
 
+const ONLY_LONGER: &str = "a retention can only be extended in its own mode; if that is governance, add \
+                           --bypass-governance to shorten it, remove it or make it compliance";
+
 /// Show or change what protects a version: its retention and its legal hold
 #[derive(Args, Debug)]
 pub struct LockArgs {
@@ -27,7 +30,7 @@ pub struct LockArgs {
     /// Protect it until the hold is lifted
     #[arg(long, value_name = "STATE", value_parser = PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF))]
     pub legal_hold: Option<bool>,
-    /// Shorten or remove a retention in the mode governance
+    /// Shorten or remove a retention in the mode governance, or change its mode
     #[arg(long, requires = "retain")]
     pub bypass_governance: bool,
     /// Do not ask before a retention in the mode compliance
@@ -94,6 +97,9 @@ pub async fn run(args: LockArgs, json: bool) -> Result<(), Failure> {
         let answer = match rest.change_lock(&uri, change, args.bypass_governance).await {
             Err(error) if changed.is_some() => {
                 return Err(Failure::from(error).changes(Changes::Partial("the retention was changed".to_owned())));
+            }
+            Err(error) if error.has_code("locked") => {
+                return Err(error.with_advice(ONLY_LONGER).into());
             }
             answer => answer?,
         };

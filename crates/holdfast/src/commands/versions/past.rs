@@ -49,7 +49,7 @@ impl Viewpoint {
             Some(entry) => Ok(uri.with_version(entry.version)),
             None => Err(Failure::new(
                 format!("{uri} did not exist at {at}"),
-                format!("list its versions with `holdfast history {uri}`"),
+                format!("list its versions with `holdfast history {}`", uri.quoted()),
             )
             .exit(Exit::NotFound)),
         }

@@ -12,6 +12,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::versions::{RewindAction, RewindChange};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_node::escape::escape_control;
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
@@ -217,7 +218,8 @@ impl Rewind<'_> {
                     }
                     Err(error) => {
                         failed += 1;
-                        note(format_args!("warning: {}: {}", change.key, error.message));
+                        // A line break in a key must not begin a line of its own.
+                        note(escape_control(&format!("warning: {}: {}", change.key, error.message)));
                     }
                 }
                 let percent = (done.count() + failed) as f64 * 100.0 / planned as f64;

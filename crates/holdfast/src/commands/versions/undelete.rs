@@ -99,7 +99,10 @@ async fn undelete_tree(
 fn nothing_left(uri: &HfUri) -> Failure {
     Failure::new(
         format!("{uri} has no deleted version that could come back"),
-        format!("see what is left with `holdfast ls --versions -r {uri}`; a folder needs -r"),
+        format!(
+            "see what is left with `holdfast ls --versions -r {}`; a folder needs -r",
+            uri.quoted()
+        ),
     )
     .exit(Exit::NotFound)
 }
