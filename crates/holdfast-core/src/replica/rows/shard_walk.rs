@@ -183,10 +183,7 @@ impl Rows<'_> {
                 end: walked.end,
             });
         };
-        if walk.kind == WalkKind::Records
-            && walk.delimiter.is_empty()
-            && self.walk_digest(walk, cursor, end)? == Some(*known)
-        {
+        if walk.delimiter.is_empty() && self.walk_digest(walk, cursor, end)? == Some(*known) {
             return Ok(ShardRows::Same);
         }
         let walked = self.walk_rows(walk, cursor, Some(end))?;
@@ -204,6 +201,13 @@ impl Rows<'_> {
     /// may lack millions.
     fn walk_digest(&self, walk: &ShardWalk, cursor: &ShardCursor, until: &WalkEnd) -> Result<Option<Digest>, Refusal> {
         self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
+        if walk.kind != WalkKind::Records {
+            let mut digester = Digester::new();
+            let is_skimmed = self.skim_versions(walk, cursor, until, &mut |key, record| {
+                digester.add(key, record);
+            });
+            return Ok(is_skimmed.then(|| digester.finish().0));
+        }
         let WalkRange { from, to } = WalkRange::of(walk, cursor, Some(until));
         let held = self.held_as(cursor.partition, walk.bucket);
         let (mut digester, mut damaged, mut rows) = (Digester::new(), false, 0);

@@ -35,6 +35,11 @@ in_order! {
     BucketVersions, 10: changed_in, default_retention, attributes;
 }
 
+/// The bytes of [`NewestRow::newest`] in an encoded row, without decoding it.
+pub(crate) fn record_in_newest(row: &[u8]) -> Option<&[u8]> {
+    row.get(1 + NewestRow::BYTES_MIN..).filter(|record| !record.is_empty())
+}
+
 /// Reads a row of the index that is one record.
 pub(crate) fn decode_ranked(row: &[u8]) -> Result<EncodedRecord, DecodeError> {
     EncodedRecord::read_all(Bytes::copy_from_slice(row))

@@ -16,8 +16,8 @@ use crate::types::ids::VersionId;
 use crate::types::place::{Place, SHARD_PREFIX_BYTES, after_key, seek_key};
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::types::version::VersionRank;
-use crate::wire::format::encoded::EncodedRecord;
-use crate::wire::format::versions::decode_ranked;
+use crate::wire::format::encoded::{EncodedRecord, RecordSummary};
+use crate::wire::format::versions::{decode_ranked, record_in_newest};
 use crate::wire::load::RowLoader;
 use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd, WalkKind, WalkPosition};
 
@@ -188,6 +188,35 @@ impl<'a> VersionWalk<'a> {
         Ok(null.into_iter().chain(other).max_by_key(ScannedVersion::rank))
     }
 
+    /// Visits the escaped keys and the records of a walk of current versions without decoding them, up to a number of
+    /// rows. That is possible where there are neither null versions nor groups, which is the usual case. Returns how
+    /// many rows there were, or `None` if it is not possible.
+    fn skim(
+        &self,
+        source: &mut impl RowSource,
+        rows_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> Result<Option<usize>, ReadError> {
+        let (nulls, index) = (&self.nulls, &self.index);
+        let (mut is_possible, mut rows) = (self.walk.kind == WalkKind::Current && self.walk.delimiter.is_empty(), 0);
+        if is_possible {
+            source.scan(nulls.space(), &nulls.range.from, &nulls.range.to, &mut |_, _| {
+                is_possible = false;
+                Visit::Stop
+            })?;
+        }
+        if is_possible {
+            source.scan(index.space(), &index.range.from, &index.range.to, &mut |key, row| {
+                if let Some((key, record)) = key.get(SHARD_PREFIX_BYTES + 1..).zip(record_in_newest(row)) {
+                    visit(key, record);
+                }
+                rows += 1;
+                if rows < rows_max { Visit::Next } else { Visit::Stop }
+            })?;
+        }
+        Ok(is_possible.then_some(rows))
+    }
+
     /// Walks as far as the walk's limits allow, or exactly up to `until`.
     fn run(&mut self, source: &mut impl RowSource, until: Option<&WalkEnd>) -> Result<WalkedRows, ReadError> {
         let (walk, cursor) = (self.walk, self.cursor);
@@ -226,10 +255,36 @@ pub(in crate::replica::rows) fn load_walk(
     cursor: &ShardCursor,
 ) {
     let until = cursor.known.as_ref().map(|(end, _)| end);
-    let _ = VersionWalk::new(held, walk, cursor, until).run(&mut loader, until);
+    let mut walker = VersionWalk::new(held, walk, cursor, until);
+    let (rows_max, mut live) = (
+        until.map_or(walk.live_max.saturating_add(1), |_| walk.rows_max) as usize,
+        0,
+    );
+    let skimmed = walker.skim(&mut loader, rows_max, &mut |_, record| {
+        live += usize::from(until.is_none() && RecordSummary::in_record(record).is_ok_and(RecordSummary::is_visible));
+    });
+    // The walk ends within these rows if there are no more, or if all of them are live.
+    if !skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max || live == rows)) {
+        let _ = walker.run(&mut loader, until);
+    }
 }
 
 impl Rows<'_> {
+    /// Visits the rows up to the end of another copy's walk without decoding them. Returns false if that is not
+    /// possible, and the shard must be walked.
+    pub(in crate::replica::rows) fn skim_versions(
+        &self,
+        walk: &ShardWalk,
+        cursor: &ShardCursor,
+        until: &WalkEnd,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> bool {
+        let walker = VersionWalk::new(self.held_as(cursor.partition, walk.bucket), walk, cursor, Some(until));
+        let rows_max = walk.rows_max as usize;
+        let skimmed = walker.skim(&mut self.io().storage(), rows_max, visit);
+        skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max))
+    }
+
     /// Walks a shard. A damaged row of the index fails the walk, and is derived anew for the next one.
     pub(in crate::replica::rows) fn walk_versions(
         &mut self,
