@@ -136,6 +136,7 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         bucket: "things".into(),
         key: "k".into(),
         preconditions: Default::default(),
+        version: None,
     };
     let changes = CopyChanges {
         replaces_tags: false,

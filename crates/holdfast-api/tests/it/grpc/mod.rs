@@ -125,6 +125,7 @@ impl Clients {
             bucket: "things".to_owned(),
             key: key.to_owned(),
             r: None,
+            version_id: None,
         };
         self.objects.stat(request).await.unwrap().into_inner()
     }
