@@ -279,6 +279,7 @@ mod tests {
             state: BucketState::Live,
             deletions: 0,
             access: BucketAccess::default(),
+            versions: Default::default(),
         })
     }
 

@@ -127,6 +127,7 @@ async fn a_gateway_reads_and_writes_like_a_node() {
         key: key(),
         r: None,
         bodies: WantedBodies::Newest,
+        version: Default::default(),
     };
     for body in [
         client.get(get()).await.expect("read").bodies[0].1.clone(),
@@ -228,6 +229,7 @@ async fn messages_that_only_members_may_send_are_ignored_from_a_gateway() {
         bucket: SYSTEM_BUCKET,
         shard: 0,
         key: "k/forged".into(),
+        version: Default::default(),
     };
     let forged = [
         Message::Write(ReplicaWrite {
@@ -238,6 +240,7 @@ async fn messages_that_only_members_may_send_are_ignored_from_a_gateway() {
             multipart: Vec::new(),
             purpose: WritePurpose::Repair,
             stands_for: Vec::new(),
+            becomes_current: false,
         }),
         Message::Read {
             op: OpId(2),
@@ -245,6 +248,7 @@ async fn messages_that_only_members_may_send_are_ignored_from_a_gateway() {
             known: None,
             bodies: WantedBodies::All,
             to_merge: false,
+            versions: Default::default(),
         },
         Message::ReadMultipart {
             op: OpId(3),

@@ -217,6 +217,7 @@ async fn read_row(node: &RunningNode, row_key: String) -> Bytes {
         },
         r: None,
         bodies: WantedBodies::Newest,
+        version: Default::default(),
     };
     node.client().get(get).await.expect("read").bodies[0].1.clone()
 }
