@@ -29,12 +29,11 @@ def many_objects(options: Options) -> Iterator[Figure]:
                 load = node.run("load", keys=keys, skip_keys=loaded, small_bytes=OBJECT_BYTES)
                 print(f"{keys:,} objects are loaded, after {load['seconds']:.0f} s", flush=True)
                 loaded, costs = keys, measure(options, node, keys)
-            restarts = list(restart(options, data, keys))
             first = first or costs
             for what, (value, unit) in costs.items() if costs is not first else ():
                 measured = f"{value:#.3g} and {first[what][0]:#.3g} {unit}".replace(". ", " ")
                 yield Figure(f"{what}: {keys:,} objects ÷ {options.objects[0]:,}", value / first[what][0], measured, bar=GROWTH_MAX)
-            yield from restarts
+            yield from restart(options, data, keys)
 
 
 def measure(options: Options, node: Cluster, keys: int) -> Costs:
@@ -58,6 +57,12 @@ def restart(options: Options, data: Path, keys: int) -> Iterator[Figure]:
             if ending == "a clean stop":
                 with node.under_load("put-4k", keys=keys, small_bytes=OBJECT_BYTES):
                     time.sleep(1 if options.quick else 3)
-                    os.kill(node.pids[0], signal.SIGKILL)
+                    kill(node.pids[0])
         what = f"start after {ending} until a get is answered, {keys:,} objects"
         yield Figure(what, serves_s, f"it can compare after {compares_s:.1f} s", " s")
+
+
+def kill(pid: int) -> None:
+    """Returns when all threads have ended. Until then the process holds its ports, although it looks dead."""
+    os.kill(pid, signal.SIGKILL)
+    until(lambda: sum(1 for _ in Path(f"/proc/{pid}/task").glob("*")) <= 1, within_s=60)
