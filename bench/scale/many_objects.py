@@ -57,12 +57,6 @@ def restart(options: Options, data: Path, keys: int) -> Iterator[Figure]:
             if ending == "a clean stop":
                 with node.under_load("put-4k", keys=keys, small_bytes=OBJECT_BYTES):
                     time.sleep(1 if options.quick else 3)
-                    kill(node.pids[0])
+                    os.kill(node.pids[0], signal.SIGKILL)
         what = f"start after {ending} until a get is answered, {keys:,} objects"
         yield Figure(what, serves_s, f"it can compare after {compares_s:.1f} s", " s")
-
-
-def kill(pid: int) -> None:
-    """Returns when all threads have ended. Until then the process holds its ports, although it looks dead."""
-    os.kill(pid, signal.SIGKILL)
-    until(lambda: sum(1 for _ in Path(f"/proc/{pid}/task").glob("*")) <= 1, within_s=60)

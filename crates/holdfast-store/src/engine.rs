@@ -57,8 +57,6 @@ struct Shared {
     loaders: ReadPool,
     loads_from_disk: AtomicU64,
     blocking_reads: AtomicU64,
-    /// Keeps the directory locked until everything else is closed.
-    _data_dir: DataDir,
 }
 
 /// Counters for operators.
@@ -135,7 +133,6 @@ impl Engine {
             loaders: ReadPool::new("store-load", options),
             loads_from_disk: AtomicU64::new(0),
             blocking_reads: AtomicU64::new(0),
-            _data_dir: data_dir,
         });
         let mut threads = Threads {
             shared: Arc::clone(&shared),

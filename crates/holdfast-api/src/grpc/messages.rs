@@ -135,11 +135,7 @@ pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
     v1::Found {
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
-        version_id: got
-            .record
-            .shown()
-            .and(object.shown_version(got.record.version()))
-            .map(|id| id.to_string()),
+        version_id: object.version_of(&got.record).map(|id| id.to_string()),
         delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),
         siblings: count(got.record.sibling_count()),

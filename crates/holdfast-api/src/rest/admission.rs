@@ -88,15 +88,20 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         ],
         _ => Vec::new(),
     };
-    let mut refusal = None;
+    let mut refusal: Option<Problem> = None;
     for wanted in choices {
-        match backend.admit(caller, bucket, wanted, Body).await {
-            Ok(()) => return Ok(()),
-            Err(error) => refusal = refusal.or(Some(error)),
+        let Err(error) = backend.admit(caller, bucket, wanted, Body).await else {
+            return Ok(());
+        };
+        let problem = Problem::from(error);
+        match &mut refusal {
+            Some(first) if first.message != problem.message => first.message.extend(["; ", &problem.message]),
+            Some(_) => {}
+            None => refusal = Some(problem),
         }
     }
-    if let Some(error) = refusal {
-        return Err(error.into());
+    if let Some(problem) = refusal {
+        return Err(problem);
     }
     let (wanted, depends_on) = match (&head.method, route) {
         (&Method::PUT, "") => (WantedAction::on_bucket("CreateBucket"), Head),

@@ -45,7 +45,8 @@ impl Call {
             .await;
         add_data_check_headers(object, &found, &self.request.head, response.headers_mut()).await;
         if object.bucket.settings.versioning == Versioning::Locked {
-            s3_lock(object.shown_lock(&self.caller, &found)).write_response(response.headers_mut());
+            let lock = object.readable_part(&self.caller, found.sibling.content.lock());
+            s3_lock(lock).write_response(response.headers_mut());
         }
         Ok(with_version(object.shown_version(found.version), response))
     }

@@ -81,10 +81,6 @@ impl ObjectRef<'_> {
     }
 
     /// The parts of a version's lock that a client may read.
-    pub fn shown_lock(self, caller: &Caller, found: &FoundObject) -> Lock {
-        self.readable_part(caller, found.sibling.content.lock())
-    }
-
     pub fn readable_part(self, caller: &Caller, lock: Lock) -> Lock {
         let may = |action| self.allows(caller, WantedAction::on_object(action, self.key));
         Lock {

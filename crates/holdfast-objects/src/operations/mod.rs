@@ -121,6 +121,11 @@ impl<'a> ObjectRef<'a> {
         shown_version(self.bucket, version)
     }
 
+    /// The id of the value or marker that a record of this object shows, if clients learn it.
+    pub fn version_of(self, record: &Record) -> Option<VersionId> {
+        record.shown().and(self.shown_version(record.version()))
+    }
+
     /// The error for a record of this object that shows no value.
     pub fn absence(self, record: &Record) -> OperationError {
         self.unjudged().absence(record)

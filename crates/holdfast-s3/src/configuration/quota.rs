@@ -88,8 +88,8 @@ impl Quota {
         ] {
             if let Some(limit) = limit.filter(|limit| added > 0 && used.saturating_add(added) > *limit) {
                 return Err(QuotaExceeded.because(format!(
-                    "{whose} quota of {limit} {unit} has no room for {added} more. Delete objects, abort open \
-                     uploads, or ask the operator for a higher quota."
+                    "{whose} quota of {limit} {unit} has no room for {added} more. Delete objects or their old \
+                     versions, abort open uploads, or ask the operator for a higher quota."
                 )));
             }
         }

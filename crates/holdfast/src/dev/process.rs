@@ -79,16 +79,17 @@ fn start_ticks(pid: i32) -> Option<u64> {
 }
 
 /// The name of the program is in parentheses, and may contain spaces and parentheses itself. So the
-/// fields are counted from the last one. A zombie counts as ended.
+/// fields are counted from the last one. A zombie counts as ended once its other threads have ended,
+/// because until then the process holds its ports and its data directory.
 fn parse_start_ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
-    let state = fields.next()?;
-    if matches!(state, "Z" | "X" | "x") {
+    // These are fields 3, 20 and 22.
+    let (state, threads, start_ticks) = (fields.next()?, fields.nth(16)?, fields.nth(1)?);
+    if matches!(state, "Z" | "X" | "x") && matches!(threads, "0" | "1") {
         return None;
     }
-    // The iterator is behind field 3, and the start time is field 22.
-    fields.nth(18)?.parse().ok()
+    start_ticks.parse().ok()
 }
 
 fn command_line(pid: i32) -> Option<Vec<u8>> {
@@ -114,12 +115,19 @@ mod tests {
 
     #[test]
     fn start_ticks_are_found_behind_odd_names() {
-        let tail = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20 21";
+        let tail = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 1 18 4711 20 21";
         assert_eq!(parse_start_ticks(&format!("42 (holdfast) S {tail}")), Some(4711));
         assert_eq!(parse_start_ticks(&format!("42 (a) S (b c) R {tail}")), Some(4711));
         assert_eq!(parse_start_ticks(&format!("42 (holdfast) Z {tail}")), None);
         assert_eq!(parse_start_ticks("42 (holdfast) S 1 2"), None);
         assert_eq!(parse_start_ticks(""), None);
+    }
+
+    /// A start right after `kill -9` once found the node's port in use, because a thread was still in a sync.
+    #[test]
+    fn a_zombie_runs_until_its_last_thread_has_ended() {
+        let stat = "42 (holdfast) Z 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 2 18 4711 20 21";
+        assert_eq!(parse_start_ticks(stat), Some(4711));
     }
 
     #[test]

@@ -43,11 +43,7 @@ pub(crate) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> 
         status: Success::Success,
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
-        version_id: got
-            .record
-            .shown()
-            .and(object.shown_version(got.record.version()))
-            .map(|id| id.to_string()),
+        version_id: object.version_of(&got.record).map(|id| id.to_string()),
         delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),
         siblings: got.record.sibling_count(),
