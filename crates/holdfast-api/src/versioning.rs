@@ -1,5 +1,5 @@
-//! What REST and gRPC share about versions: they read and change the versioning of a bucket and the lock of a
-//! version here, where the client's rights are judged.
+//! Reads and changes the versioning of a bucket and the lock of a version, and authorizes the client for that. REST and
+//! gRPC share this code.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ async fn lifecycle_of(backend: &Backend, bucket: &Bucket) -> ApiResult<Value> {
     Ok(rules.unwrap_or_default())
 }
 
-/// Everything is judged and checked before the first change.
+/// The whole request is authorized and validated before the first change is made.
 pub(crate) async fn change_settings(
     backend: &Backend,
     caller: &Caller,
@@ -222,7 +222,8 @@ impl LockTarget<'_> {
         Ok(opened.object().lock().await?)
     }
 
-    /// Returns the lock after the change: what was set, and of the rest what the client may read.
+    /// Returns the lock after the change. The part that the request did not set is included only if the client may read
+    /// it.
     pub(crate) async fn change(self, asked: LockRequest) -> ApiResult<(VersionId, Lock)> {
         let action = match (asked.retention, asked.removes_retention, asked.legal_hold) {
             (Some(_), false, None) | (None, true, None) => "PutObjectRetention",

@@ -73,7 +73,8 @@ impl HfUri {
         Self { version, ..self }
     }
 
-    /// The text for a command that the user may paste into a shell. Whoever wrote the object chose its key.
+    /// Quotes the URI for a command that the user may paste into a shell. The key is untrusted, because any writer may
+    /// have chosen it.
     pub fn quoted(&self) -> String {
         quote(&self.to_string())
     }

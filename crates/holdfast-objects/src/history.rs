@@ -1,7 +1,7 @@
-//! Looks into the past of a versioned bucket: the versions of keys, what they were at a time, and undelete.
+//! Reads the history of a versioned bucket: lists versions, finds the state of keys at a past time, and undeletes.
 //!
-//! A key was, at a time, its highest version whose date is not later. Only what is stored counts: a version or a
-//! marker that was removed is no part of the past any more.
+//! The state of a key at a time is its highest-ranked version that is not dated later. Only stored versions and markers
+//! count, so removing one changes the history.
 //!
 //! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree.
 
@@ -19,7 +19,8 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
 
-/// Entries of a page that is read for a single key. Most keys have few versions, and other keys fill the rest.
+/// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
+/// wasted on other keys.
 const SINGLE_KEY_ENTRIES: u32 = 64;
 
 /// The keys that a request is about.
@@ -67,7 +68,7 @@ pub struct HistoryPage {
     pub by_stand_ins: bool,
 }
 
-/// What a key is, and what it was. `None`: it has, or had, no object.
+/// The current and the past state of a key. `None`: the key has, or had, no object.
 #[derive(Debug)]
 pub struct KeyStates {
     pub now: Option<HistoryEntry>,
@@ -82,7 +83,7 @@ pub struct PastPage {
     pub by_stand_ins: bool,
 }
 
-/// What makes a key what it was.
+/// The change that returns a key to its past state.
 #[derive(Debug)]
 pub enum RewindStep {
     /// Copy this version over the object.
@@ -94,7 +95,7 @@ pub enum RewindStep {
 }
 
 impl KeyStates {
-    /// A restored copy counts as its original, so a rewind that is repeated copies nothing twice.
+    /// Versions are compared by size, ETag and metadata, not by id, so a repeated rewind copies nothing twice.
     pub fn rewind_step(self) -> Option<RewindStep> {
         match (self.then, self.now) {
             (Some(then), Some(now)) => {
@@ -182,7 +183,7 @@ impl<'a> VersionHistory<'a> {
         Ok(past)
     }
 
-    /// Like [`Self::page_at`], but only where carrying the changes out would destroy nothing.
+    /// Like [`Self::page_at`], but fails if versioning is suspended, because a rewind would then overwrite objects.
     pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
         if self.bucket.settings.versioning == Versioning::Suspended {
             return Err(RequestError::refused(
@@ -229,7 +230,8 @@ impl<'a> VersionHistory<'a> {
         Ok(past)
     }
 
-    /// Only the beginning of a large folder is read. If that does not tell, the folder is shown.
+    /// Whether a folder had objects at a time. Only its first page is read, and a larger folder is assumed to have had
+    /// some.
     async fn had_objects(&self, prefix: &str, at_ms: u64) -> BackendResult<bool> {
         let keys = KeyRange::Prefix { prefix, delimiter: "" };
         let past = self.states(keys, at_ms, "", SINGLE_KEY_ENTRIES).await?;
@@ -239,8 +241,8 @@ impl<'a> VersionHistory<'a> {
     /// Removes the markers above the newest version of a key. For a client that may write but not remove, it
     /// copies that version over them.
     ///
-    /// **Weak**: while versioning is suspended, a put replaces a null marker. One in the same moment is removed
-    /// in the marker's place.
+    /// **Weak**: while versioning is suspended, a put replaces a marker that has the null id. An undelete that races
+    /// with such a put may remove the new object instead of the marker.
     pub async fn undelete(
         backend: &Backend,
         caller: &Caller,
@@ -307,7 +309,7 @@ impl<'a> VersionHistory<'a> {
         ))
     }
 
-    /// A page of `keys`, which must lie within those that the client was judged for.
+    /// A page of `keys`, which must lie within the range for which the client was authorized.
     async fn page_of(&self, keys: KeyRange<'_>, after: VersionPosition, count_max: u32) -> BackendResult<HistoryPage> {
         let within = VersionHistory {
             bucket: Arc::clone(&self.bucket),

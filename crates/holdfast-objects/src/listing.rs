@@ -1,4 +1,4 @@
-//! Walks the keys, the versions and the open uploads of a bucket, without judging any client.
+//! Lists the keys, the versions and the open uploads of a bucket. Callers must authorize the client.
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -68,13 +68,13 @@ pub(crate) const TOP_RANK: VersionRank = VersionRank {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct VersionPosition {
     pub key: String,
-    /// `None`: behind all versions of the key.
+    /// `None`: the listing continues after all versions of the key.
     pub below: Option<VersionRank>,
 }
 
 impl VersionPosition {
-    /// The last id with its dot behind it. So a listing continues in the right place even if its client has removed
-    /// that version.
+    /// The version id marker for S3 clients: the last listed id, followed by its dot. The dot lets the listing resume
+    /// at the right place even if the client has removed that version.
     pub fn version_marker(&self) -> Option<String> {
         let VersionRank { dot, version } = self.below?;
         Some(format!("{version}.{}", dot_text(dot)))
@@ -191,7 +191,8 @@ pub async fn page_of_versions(
     });
     let continued_key = match page.entries.first() {
         Some(PageEntry::Object { key, record }) if below.is_some_and(|rank| rank != TOP_RANK) && *key == after.key => {
-            // The client may have removed all versions of the earlier pages.
+            // The client may have removed all versions of the earlier pages, so we check whether this one is now
+            // current.
             let get = Get {
                 settings: bucket.settings,
                 key: ObjectKey {

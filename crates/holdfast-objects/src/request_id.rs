@@ -44,8 +44,8 @@ pub(crate) fn for_removal(request: RequestId, version: VersionId) -> RequestId {
     of_hash(&hasher)
 }
 
-/// The id of a put in a bucket with object lock. A version id knows the body only by its MD5, so a client could
-/// otherwise repeat its id with another body of the same MD5, and meet the record of a locked version (rule V1).
+/// The request id of a put in a bucket with object lock. A version id covers the body only through its MD5, so a client
+/// could otherwise reuse its request id with a colliding body, and overwrite a locked version (rule V1).
 pub(crate) fn for_body(request: RequestId, sha256: &[u8; 32]) -> RequestId {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&request.0.to_le_bytes()).update(sha256);

@@ -34,7 +34,7 @@ pub struct Monitor {
     pub truth: Truth,
     /// In a run of rounds, this judges rows in place of `truth`.
     pub chosen: Option<ChosenSiblings>,
-    /// In a run with versions, this does.
+    /// In a run with versions, this checks rows in place of `truth`.
     pub versions: Option<VersionsTruth>,
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,
@@ -241,7 +241,8 @@ impl Monitor {
         Some(layout.homes(place.partition, copies_of(&of.settings)).collect())
     }
 
-    /// The same in a run with versions. Its buckets come and go, so the node's own registry tells their N.
+    /// Like [`Self::homes_in`], for a run with versions. Its buckets are created and deleted, so N comes from the
+    /// node's registry.
     #[must_use]
     pub fn homes_of_version(&self, layout: &Layout, registry: &Registry, change: &RowChange) -> Option<Vec<NodeId>> {
         let (place, _) = self.versions.as_ref().and_then(|_| Place::parse(&change.key))?;

@@ -29,7 +29,7 @@ struct ListPager {
     backend: Arc<Backend>,
     bucket: Arc<Bucket>,
     request: v1::ListObjectsRequest,
-    /// For a listing of the past: its time, and the client, who is judged for each page.
+    /// Set for a point-in-time listing: the time, and the client, who is authorized again for each page.
     past: Option<(u64, Caller)>,
     /// How many more entries the client wants.
     left: u64,

@@ -75,7 +75,7 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         found.map_or("", |(_, value)| value)
     };
     let (bucket, key) = (parameter("bucket"), parameter("key"));
-    // The body says which of these rights the request needs, so one of them admits it.
+    // The required right depends on the body, which is not read yet, so any one of these rights admits the request.
     let choices = match route {
         "/versioning" => vec![
             WantedAction::on_bucket("PutBucketVersioning"),

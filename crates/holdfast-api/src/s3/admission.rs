@@ -173,7 +173,7 @@ impl S3App {
         };
         let admit = |wanted| self.backend.admit(caller, &request.bucket, wanted, depends_on);
         match admit(wanted).await {
-            // The list may name versions, whose removal is another action.
+            // The body may name versions, and deleting those needs `DeleteObjectVersion` instead of `DeleteObject`.
             Err(denied @ OperationError::Denied(_)) if row.name == "DeleteObjects" => {
                 Ok(admit(wanted.at(Some(VersionId::NULL))).await.map_err(|_| denied)?)
             }

@@ -33,7 +33,7 @@ pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
     }
 }
 
-/// What an operation would do with a delete marker that it meets. AWS's refusal depends on that.
+/// How an operation uses the version that it reads. If that is a delete marker, AWS's error depends on this use.
 #[derive(Clone, Copy)]
 pub(super) enum MarkerUse {
     Read,
@@ -54,7 +54,8 @@ impl MarkerUse {
         }
     }
 
-    /// Adapts an error that a marker has caused, which is worded for a read. Other errors pass unchanged.
+    /// Errors about delete markers are created as for a read, so this adapts them to the operation. Other errors pass
+    /// unchanged.
     pub(super) fn refusal(self, error: S3Error, request: &S3Head) -> S3Error {
         let Some(marker) = error.marker() else { return error };
         match (self, error.code) {

@@ -93,7 +93,7 @@ impl Call {
             next: found.next.as_ref().map(|next| next.key.as_str()),
         };
         let next_version = found.next.as_ref().and_then(VersionPosition::version_marker);
-        // Without versioning a key has one version, so the marker needs no position.
+        // Without versioning each key has only its null version, so the version id marker is simply `null`.
         let has_versions = bucket.settings.versioning.has_versions();
         let next_version = next_version.map(|marker| if has_versions { marker } else { "null".to_owned() });
         let owner = self.app.owner_of(bucket);

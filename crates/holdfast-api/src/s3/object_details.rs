@@ -68,7 +68,7 @@ impl Call {
         if !tags.0.is_empty() && object.require_reading(&self.caller, &tags).is_ok() {
             response.insert("x-amz-tagging-count", tags.0.len().into());
         }
-        // As in AWS, a request that names a version learns no expiry, even if that version is current.
+        // As in AWS, a request with a version id gets no expiration header, even if that version is current.
         if self.version.is_none() {
             add_expiry_headers(object, sibling.content.size, sibling.modified_ms(), &tags, response).await;
         }
@@ -114,12 +114,12 @@ pub(super) fn with_version<B>(version: Option<VersionId>, mut response: Response
     response
 }
 
-/// AWS names no id for an upload into a suspended bucket, although it does for a copy.
+/// AWS returns no version id for an upload into a suspended bucket, although it does for a copy.
 pub(super) fn with_uploaded_version(version: Option<VersionId>, response: S3Response) -> S3Response {
     with_version(version.filter(|id| !id.is_null()), response)
 }
 
-/// AWS does not name a source that is the null version.
+/// AWS omits the source's version id if the source is the null version.
 pub(super) fn with_source_version(version: Option<VersionId>, mut response: S3Response) -> S3Response {
     if let Some(version) = version.filter(|id| !id.is_null()) {
         headers::set(response.headers_mut(), SOURCE_VERSION_HEADER, version.to_string());

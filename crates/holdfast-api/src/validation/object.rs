@@ -101,7 +101,7 @@ pub(crate) fn key_range<'a>(
     }
 }
 
-/// The length of a page for which a client has asked.
+/// The page size for the limit that a client has requested.
 pub(crate) fn page_entries(limit: Option<u32>) -> u32 {
     limit.unwrap_or(PAGE_ENTRIES_MAX).clamp(1, PAGE_ENTRIES_MAX)
 }

@@ -70,8 +70,8 @@ pub(crate) fn content_of(put: &Put) -> (Content, Bytes) {
     }
 }
 
-/// The version whose record a write changes. The attempts at one put get one id, and nothing else does (rule V1).
-/// The request id of a completion is that of its upload.
+/// The id of the version that a write changes. All attempts at one put get the same id, and different puts get
+/// different ids (rule V1). A multipart completion uses its upload id as its request id.
 pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> VersionId {
     let mut bytes = Encoder::default();
     match &put.value {
@@ -86,7 +86,8 @@ pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> 
             bytes = Encoder::with_capacity(256);
             request.write(&mut bytes);
             bytes.str(etag);
-            // Each attempt seals its body under a key of its own, which also masks the checksum.
+            // Each attempt encrypts the body under a new key, which also masks the checksum. These headers differ
+            // between retries, so the id must not depend on them.
             let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
             let differs = |name: &str| is_sealed && (name == SEALED_HEADER || name.starts_with("x-amz-checksum-"));
             for (name, value) in headers.iter().filter(|(name, _)| !differs(name)) {

@@ -1,10 +1,10 @@
-//! Finds the current version of a key from what several nodes hold of it (rule V3). Gets, listings and rounds
-//! all decide by this. Pure: no messages, no disk.
+//! Determines the current version of a key from the answers of several replicas (rule V3). Gets, listings and rounds
+//! all use this logic. It sends no messages and reads no disk.
 //!
-//! Each node names its newest version. If they differ, the highest name cannot be believed yet, because another
-//! node may hold its removal. So the nodes are asked again, about that version. If it is removed, they are
-//! asked for their newest version without it. They are not asked for the one *below* it, because the key may
-//! have got a newer one meanwhile.
+//! Each node reports its newest version. If the reports differ, the highest version is only a candidate, because
+//! another node may hold its removal. So all nodes are asked again about that version. If it was removed, they are
+//! asked for their newest version excluding it. They are not asked for the one *below* it, because a newer version may
+//! have been written meanwhile.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use crate::wire::message::{RecordCopy, VersionsHeld};
 #[derive(Default)]
 pub(super) struct VersionAnswers {
     merged: BTreeMap<VersionId, RecordCopy>,
-    /// Each answer without its bodies, and whether it is that of a home.
+    /// Each answer without its bodies, and whether it came from a home.
     answers: Vec<(VersionsHeld, bool)>,
 }
 
@@ -27,9 +27,9 @@ pub(super) struct VersionAnswers {
 pub(super) enum Current {
     /// `None`: the key has neither a version nor a marker.
     Known(Option<VersionRank>),
-    /// It is this one, unless a node that has not shown it holds its removal.
+    /// This version is current, unless a node that has not reported it holds its removal.
     Unconfirmed(VersionRank),
-    /// A node has named a version that does not count, and may hold the current one below it.
+    /// A node's newest version is removed or outdated after the merge, and may hide the current version on that node.
     Hidden,
 }
 
@@ -44,7 +44,7 @@ impl VersionAnswers {
         self.answers.push((held, by_home));
     }
 
-    /// Merges a record that no node has shown as its own, such as one of a proposal.
+    /// Merges a record that is not part of any node's answer, such as one from a proposal.
     pub(super) fn merge(&mut self, copy: RecordCopy) {
         self.merged.entry(copy.record.version()).or_default().merge(copy);
     }
@@ -61,13 +61,13 @@ impl VersionAnswers {
         self.merged.values().map(|copy| &copy.record)
     }
 
-    /// Whether a home that has answered lacks something of a version's merged record.
+    /// Whether a home has answered with a record of this version that differs from the merged one.
     pub(super) fn is_stale_somewhere(&self, version: VersionId) -> bool {
         let mut homes = self.answers.iter().filter(|(_, by_home)| *by_home);
         homes.any(|(held, _)| held.record(version) != self.record(version))
     }
 
-    /// Judges the answers to `asked`. Unless the current version is known, `next` becomes the question to ask.
+    /// Evaluates the answers to `asked`. If they leave the current version open, extends the follow-up question `next`.
     pub(super) fn current(&self, asked: &VersionQuestion, next: &mut VersionQuestion) -> Current {
         let top = self.records().filter_map(Record::rank).max();
         let named = self
@@ -87,11 +87,11 @@ impl VersionAnswers {
     }
 }
 
-/// The questions of a reader about one key.
+/// The state of a reader's search for the current version of one key, which may take several round trips.
 #[derive(Default)]
 pub(super) struct CurrentSearch {
     pub(super) question: VersionQuestion,
-    /// What the last answers have named, if only its confirmation was missing.
+    /// The version that the last answers suggested as current, and that the next answers must confirm.
     candidate: Option<VersionRank>,
 }
 
@@ -99,8 +99,8 @@ impl CurrentSearch {
     /// The version whose record the reader gets; the null version if the key has none. `None`: the question has
     /// changed, and must be asked again.
     ///
-    /// A confirmed candidate is taken even if a newer version has come since. That one is concurrent with the read,
-    /// and on a busy key there would always be another.
+    /// A confirmed candidate is accepted even if a newer version has arrived since. That write is concurrent with the
+    /// read, and on a busy key the search would otherwise never end.
     pub(super) fn settle(&mut self, answers: &VersionAnswers) -> Option<VersionId> {
         let asked = self.question.clone();
         let is_confirmed = |rank: &VersionRank| answers.record(rank.version).and_then(Record::rank) >= Some(*rank);

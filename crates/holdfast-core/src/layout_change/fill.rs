@@ -36,8 +36,8 @@ enum FillStage {
     /// The rows of a page that differ.
     Rows(usize, RangeRows),
     AcceptorStates(AcceptorCursor),
-    /// Acceptor states that tell of commits which came after their rows were copied, and the keys of the
-    /// versions that their receipts name. No context shows whether those are behind, so all are fetched.
+    /// Acceptor states with commits that happened after their rows were copied, and the row keys of the versions that
+    /// their receipts name. No context shows whether our copies of those versions are stale, so all are fetched.
     Commits(Box<AcceptorPage>, Vec<Vec<u8>>),
     Done,
 }

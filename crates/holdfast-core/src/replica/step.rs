@@ -226,7 +226,7 @@ pub(crate) trait Step<'a> {
             || self.is_planted(Planted::RowsNotLoaded)
     }
 
-    /// From now on, no load counts as done in this input.
+    /// Forgets the completed load, so that later reads during this input load their rows again.
     fn forget_loaded(&mut self) {
         self.io_mut().loaded = None;
     }

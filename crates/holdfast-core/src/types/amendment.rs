@@ -18,7 +18,8 @@ pub struct Amendment {
     pub sibling: RequestId,
     pub change: Change,
     pub bypasses_governance: bool,
-    /// The change is older than any other amendment of its header, and yields to them.
+    /// Applies the change only if its header was never amended. The migration of side records sets this, because its
+    /// values are older than any amendment.
     pub only_if_unamended: bool,
 }
 
@@ -39,7 +40,7 @@ impl Amendment {
         let (header, value) = match &self.change {
             Change::Tags(tags) => (AmendedHeader::Tags, tags.clone()),
             Change::Acl(acl) => (AmendedHeader::Acl, acl.clone()),
-            // Any put could replace the null version, whatever its lock says.
+            // The null version cannot be locked, because a put could overwrite it regardless of the lock.
             Change::Retention(_) | Change::LegalHold(_) if self.version.is_null() => return Err(Unmet::Locked),
             Change::Retention(new) if !lock.allows_retention(*new, now_ms, self.bypasses_governance) => {
                 return Err(Unmet::Locked);

@@ -32,11 +32,11 @@ pub struct BucketSettings {
 /// Whether a bucket keeps versions. Its number is part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Versioning {
-    /// It never has.
+    /// Versioning has never been enabled.
     #[default]
     Off = 0,
     Enabled = 1,
-    /// It keeps those that it has, and writes replace the null version (rule V4).
+    /// Existing versions are kept, and new writes replace the null version (rule V4).
     Suspended = 2,
     /// Enabled for ever, with object lock (rule V8).
     Locked = 3,
@@ -68,12 +68,12 @@ pub struct BucketVersions {
 /// Where the changed tags and ACLs of a bucket's objects are. Times are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AttributeStore {
-    /// In lines of a hidden bucket, where release 0.2.0 reads them.
+    /// In side records in a hidden bucket, where release 0.2.0 reads them.
     #[default]
     Beside,
-    /// Changes are amendments (rule V6), and a job turns the remaining lines into amendments.
+    /// New changes are amendments (rule V6), and a job converts the remaining side records to amendments.
     Moving { since_ms: u64 },
-    /// In the siblings alone.
+    /// Only in the stored headers of the siblings.
     Moved { since_ms: u64 },
 }
 

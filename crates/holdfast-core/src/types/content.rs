@@ -37,9 +37,9 @@ pub struct Content {
 pub struct Revision {
     /// How many amendments there were (rule V6).
     pub number: u32,
-    /// A bit for each [`AmendedHeader`] that they have set.
+    /// A bit for each [`AmendedHeader`] that an amendment has set.
     pub headers: u8,
-    /// A condition has found this version to be the current one, so it keeps its dot for ever (rule V7).
+    /// A conditional write has matched this version as the current one, so its dot must never change (rule V7).
     pub is_found: bool,
 }
 
@@ -64,7 +64,8 @@ impl AmendedHeader {
     }
 }
 
-/// The date of a job's marker in Unix milliseconds, because its tick is that of the version below (rule V9).
+/// Holds the date of a lifecycle job's marker, in Unix milliseconds. The marker's tick cannot serve as its date,
+/// because it is copied from the expired version (rule V9).
 pub const DATE_HEADER: &str = "holdfast-date";
 
 /// When a sibling was written, in Unix milliseconds.
@@ -210,7 +211,7 @@ impl Content {
         self.revision.headers |= header as u8;
     }
 
-    /// Takes the amendments of another copy of this sibling, if they are later. Returns whether they are.
+    /// Adopts the amendments of another copy of this sibling if they are newer. Returns whether they were.
     pub(crate) fn merge_amendments(&mut self, other: &Self) -> bool {
         if other.revision.number == 0 || other.amendments() <= self.amendments() {
             return false;
@@ -225,7 +226,8 @@ impl Content {
         true
     }
 
-    /// Orders revisions. Two with one number differ only if an operator has given up on the votes of a key.
+    /// The sort key of revisions. The headers break ties, which occur only after an operator has given up on the lost
+    /// votes of a key.
     fn amendments(&self) -> (u32, u8, [Option<&str>; 3]) {
         let value = |header: AmendedHeader| self.header(header.name()).filter(|_| self.is_amended(header));
         (

@@ -88,7 +88,7 @@ impl VersionId {
         self.0 == 0
     }
 
-    /// The id of the version that a completion writes. Every repetition of it finds that version.
+    /// The id of the version that a multipart completion writes. Retries compute the same id, and so find that version.
     #[must_use]
     pub fn of_upload(upload: UploadId, etag: &str) -> Self {
         Self::of_bytes(&[&upload.0.to_be_bytes(), etag.as_bytes()].concat())
@@ -112,7 +112,7 @@ impl VersionId {
         }
         let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let id = u128::from_str_radix(text, 16).ok().filter(|_| is_hex)?;
-        // Zeros must not be a second name of the null version, which a policy could overlook.
+        // An id of all zeros must not be an alias of `null`, because it could bypass a policy's condition on the id.
         Some(Self(id.max(1)))
     }
 }

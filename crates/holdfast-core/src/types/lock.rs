@@ -14,7 +14,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 pub enum RetentionMode {
     /// Clients with the right to bypass it may remove the version or shorten the retention.
     Governance,
-    /// Nobody may.
+    /// Nobody may remove the version or shorten the retention.
     Compliance,
 }
 
@@ -32,7 +32,7 @@ pub enum RetentionPeriod {
 }
 
 impl RetentionPeriod {
-    /// A year counts with its share of leap days, rounded up, so no period ends before the calendar's.
+    /// A year includes its share of leap days, rounded up, so a period is never shorter than that many calendar years.
     #[must_use]
     pub fn days(self) -> u64 {
         match self {
@@ -42,7 +42,7 @@ impl RetentionPeriod {
     }
 }
 
-/// The retention of a bucket's new versions that bring none of their own.
+/// The retention for new versions whose request sets none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DefaultRetention {
     pub mode: RetentionMode,
@@ -114,7 +114,7 @@ impl Lock {
         }
     }
 
-    /// What all attempts at one put have in common. Each computes the end of a default retention anew.
+    /// Drops the end date of a default retention, because each attempt at a put computes a different one.
     pub(crate) fn without_computed_date(mut self) -> Self {
         if let (Some(retention), Some(_)) = (&mut self.retention, self.by_default) {
             retention.until_ms = 0;
@@ -132,7 +132,8 @@ impl Lock {
         self.legal_hold != Some(true) && self.allows_retention(None, now_ms, bypasses_governance)
     }
 
-    /// Whether the retention may be replaced. While it lasts, it only grows and keeps its mode.
+    /// Whether the retention may be replaced. Without a governance bypass, an active one can only be extended, and must
+    /// keep its mode.
     #[must_use]
     pub fn allows_retention(&self, new: Option<Retention>, now_ms: u64, bypasses_governance: bool) -> bool {
         self.retention.is_none_or(|old| {

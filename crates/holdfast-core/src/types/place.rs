@@ -24,7 +24,7 @@ pub struct Place {
     pub version: VersionId,
 }
 
-/// Stands before the key in the rows of versions. No UTF-8 key begins with it.
+/// Precedes the object key in the row key of a version. No UTF-8 key begins with this byte.
 pub(crate) const VERSION_TAG: u8 = 0xfe;
 
 /// Length of `[partition][bucket][shard]` before the key, in bytes.

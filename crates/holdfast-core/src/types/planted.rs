@@ -218,27 +218,27 @@ pub enum Planted {
     VersionIdIgnoresContent,
     /// V2: a home merges the records of a version by their contexts.
     VersionsMergedByContext,
-    /// V3: a put is not written again above the versions that homes have seen.
+    /// V3: a put skips its second pass, so it may rank below an older version that has a higher tick.
     VersionNotLifted,
-    /// V3: the ticks of removed versions do not count.
+    /// V3: a put ignores the ticks of removed versions when it chooses its own.
     RemovedTicksForgotten,
     /// V4: a write is accepted although versioning has changed since its settings were read.
     StaleSettingsAccepted,
-    /// V5: only the null version names chunks.
+    /// V5: garbage collection considers only the null version's references to chunks.
     VersionPartsUnnamed,
-    /// V6: a home that has a sibling does not take its amendments.
+    /// V6: a merge ignores the amendments of a sibling that the home already has.
     AmendmentLostInMerge,
     /// V7: a round passes on the receipts of the last commit without its versions.
     LastCommitNotPassedOn,
-    /// V7: a version that a condition has found can still rise.
+    /// V7: the second pass of a put can still raise a version that a conditional write has matched.
     FoundVersionRises,
-    /// V8: a round writes a removal for a version that no home has shown.
+    /// V8: a round writes a removal for a version that no home has reported.
     UnreadVersionRemoved,
     /// V8: a round judges retention by its coordinator's clock.
     LockJudgedByOwnClock,
     /// V8: a plain removal replaces a locked version.
     RemovalBeatsLock,
-    /// V9: a job's marker takes the tick after that of the version that it has read.
+    /// V9: a lifecycle job's marker takes the tick after that of the expired version, so it can hide a concurrent put.
     MarkerAtNextTick,
     /// V10: markers are collected like removals.
     MarkerCollected,
@@ -246,7 +246,7 @@ pub enum Planted {
     RemovalCollectedBesideProposal,
     /// V11: the deletion of a bucket looks only for current versions.
     MarkersLookEmpty,
-    /// V3: a get believes the newest version that any node names.
+    /// V3: a get returns the newest version that any node reports, without checking for its removal on other nodes.
     NewestNameBelieved,
 }
 

@@ -68,7 +68,7 @@ impl Sibling {
     }
 }
 
-/// What the record of a version holds. Each class beats those before it (rule V2).
+/// The merge precedence of a version's record. Each class supersedes those listed before it (rule V2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum VersionClass {
     Stored,
@@ -294,9 +294,9 @@ impl Record {
         self.merge_context(other) || changed
     }
 
-    /// Keeps the sibling of the higher class. Within a class it keeps the one that a condition has found,
-    /// or else the later attempt, with the later amendments of both (rule V2). The context only remembers the
-    /// highest tick, also for a removal.
+    /// Merges two records of one version (rule V2). The sibling of the higher class wins. Within a class, the one that
+    /// a conditional write has matched wins, or else the later attempt, and it gets the newer amendments of the two.
+    /// The context decides nothing: it only preserves the highest tick, even after a removal.
     fn merge_version(&mut self, other: &Self) -> bool {
         let Some(theirs) = other.newest() else { return false };
         let precedence = |one: &Sibling| {

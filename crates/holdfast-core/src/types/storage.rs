@@ -49,7 +49,7 @@ pub enum Space {
     Receipts = 12,
     /// The index of versions, which each node derives from its [`Space::Rows`] (rule V3).
     Versions = 13,
-    /// The same of its [`Space::Hints`].
+    /// The index of versions that a node derives from its [`Space::Hints`].
     HintVersions = 14,
 }
 

@@ -12,7 +12,8 @@ pub struct VersionRank {
 }
 
 impl VersionRank {
-    /// The id of a job's marker above this version. Jobs on several nodes may expire it, and write the same marker.
+    /// The id of the marker that expires this version. It is deterministic, so lifecycle jobs on several nodes write
+    /// the same marker.
     #[must_use]
     pub fn marker_id(self) -> VersionId {
         let Dot { actor, life, tick } = self.dot;
@@ -20,8 +21,8 @@ impl VersionRank {
         VersionId::of_bytes(&[&dot[..], &self.version.0.to_be_bytes()].concat())
     }
 
-    /// The dot of a job's marker, which sorts right above this version. With the next tick it would hide a
-    /// put that has taken the same tick (rule V9).
+    /// The dot of a lifecycle job's marker, which sorts directly above this version. With the next tick, the marker
+    /// could hide a concurrent put that has taken the same tick (rule V9).
     #[must_use]
     pub const fn dot_right_above(self) -> Dot {
         Dot {
@@ -34,9 +35,9 @@ impl VersionRank {
 /// Which versions of a key a node shows, in addition to its null version and its newest one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VersionQuestion {
-    /// The node shows what it holds of these, a removal too.
+    /// The node returns its records of these versions, including removals.
     pub asked: Vec<VersionId>,
-    /// Those of `asked` that do not count as its newest, because another node knows better.
+    /// Those of `asked` that the node must not report as its newest, because another node has a superseding record.
     pub skipped: Vec<VersionId>,
 }
 

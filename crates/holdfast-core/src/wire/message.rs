@@ -323,7 +323,7 @@ pub struct ReplicaWrite {
     pub purpose: WritePurpose,
     /// Homes that the receiver stands in for. Empty if it is a home itself (rule L6).
     pub stands_for: Vec<NodeId>,
-    /// The write must end up above all versions of its key, so the answer names a higher tick (rule V3).
+    /// The write must rank above all versions of its key, so the home reports any higher tick that it has (rule V3).
     pub becomes_current: bool,
 }
 
@@ -467,7 +467,7 @@ pub enum WalkEnd {
     Exhausted,
 }
 
-/// Where a row stands in a walk: by key, then from new to old. Without a rank it is behind its key's versions.
+/// The sort key of a walk: by key, then from new to old. A position without a rank follows all versions of its key.
 pub(crate) type WalkPosition<'a> = (&'a str, Reverse<Option<VersionRank>>);
 
 impl WalkEnd {

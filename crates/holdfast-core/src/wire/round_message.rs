@@ -29,8 +29,8 @@ pub struct Proposal {
     pub receipts: Vec<Receipt>,
     /// Rows of the uploads that the round completes.
     pub uploads: Vec<MultipartRow>,
-    /// The records of other versions than the null version: those that the round changes, those that it
-    /// has judged by, and those that the passed receipts name (rule V7).
+    /// The records of versions other than the null version: those that the round changes, those that its decisions
+    /// depended on, and those that inherited receipts name (rule V7).
     pub versions: Vec<RecordCopy>,
 }
 

@@ -2,7 +2,7 @@
 
 use crate::locks::state::{Home, LocksState, PlainDelete, Proposal, Round, VersionRecord};
 
-/// When the retention of a locked put ends. The time reaches it.
+/// When the retention of a locked put ends. The model's true time reaches this value.
 pub(super) const PUT_UNTIL: u8 = 1;
 /// When an extended retention ends. Only a wrong clock reaches it.
 const EXTENDED_UNTIL: u8 = 2;
@@ -122,7 +122,7 @@ impl Rules {
             _ if self.is(LocksFault::JudgedRecordNotProposed) => inherited,
             _ => Some(found),
         };
-        // A plain removal loses against a locked put that no voter has, so it proves nothing then.
+        // A locked put that no voter has would supersede a plain removal, so that removal is not final.
         let is_gone =
             proposal == Some(VersionRecord::RoundRemoval) || found == VersionRecord::PlainRemoval && !put.is_locked();
         state.rounds[usize::from(state.rounds_begun - 1)] = Some(Round {

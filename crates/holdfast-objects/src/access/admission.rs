@@ -42,7 +42,7 @@ impl Backend {
                 let bucket = bucket.as_deref();
                 let could_allow =
                     |wanted: WantedAction<'_>| self.could_allow(caller, name, bucket, wanted.in_bucket(bucket));
-                // The body of a batch may name versions, which need another action.
+                // The body of a batch may name versions, and those need the version-specific action.
                 let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(VersionId::NULL)));
                 if is_possible { Ok(()) } else { Err(denied) }
             }

@@ -212,7 +212,7 @@ impl<'a> WantedAction<'a> {
         Self { version, ..self }
     }
 
-    /// A bucket that never had versioning judges by the plain actions alone.
+    /// In a bucket that never had versioning, requests are authorized by the plain actions alone.
     pub(crate) fn in_bucket(self, bucket: Option<&Bucket>) -> Self {
         if bucket.is_some_and(|bucket| bucket.settings.versioning.has_versions()) {
             return self;

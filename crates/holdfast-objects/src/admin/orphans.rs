@@ -38,7 +38,7 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
     let mut bucket = match registry.bucket_by_id(id) {
         Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
         None if let Some(present) = registry.past_buckets().get(&id) => {
-            // Its settings are forgotten, so it is handled as the most protected bucket that it can have been.
+            // The bucket's settings are lost, so we assume the strongest protection that it could have had.
             let node = backend.server.node().and_then(|node| node.running());
             let versioning = if node.is_some_and(|node| node.has_used_versions()) {
                 Versioning::Locked
@@ -131,7 +131,7 @@ impl ObjectRef<'_> {
         Ok(outcome)
     }
 
-    /// `None` if the key has nothing but what a bucket without versioning can hold.
+    /// Returns the key's history, or `None` if it has no markers and no versions other than the null version.
     async fn orphaned_history(self) -> BackendResult<Option<Vec<HistoryEntry>>> {
         if !self.bucket.settings.versioning.has_versions() {
             return Ok(None);
@@ -184,8 +184,8 @@ impl ObjectRef<'_> {
         Ok(())
     }
 
-    /// How many of the orphans an earlier recovery has copied. It may have ended among its copies, or among its
-    /// removals. Fails if further copies would hide a version that is none of them.
+    /// Counts the orphans that an interrupted recovery has already copied. It may have stopped while copying or while
+    /// removing. Fails if further copies would hide an unrelated version in the target.
     async fn count_recovered(self, history: &[HistoryEntry], target: Self) -> BackendResult<usize> {
         let (present, mut count) = (target.history().await?, 0);
         for there in &present {
@@ -205,7 +205,7 @@ impl ObjectRef<'_> {
         Ok(count)
     }
 
-    /// Removes from old to new, so that no deleted object shows again. Returns how many versions are locked.
+    /// Removes versions from old to new, so that a deleted object never reappears. Returns how many are locked.
     async fn remove_unlocked(self, history: &[HistoryEntry]) -> BackendResult<u64> {
         let mut locked = 0;
         for entry in history {
@@ -217,11 +217,11 @@ impl ObjectRef<'_> {
                 wait_all: true,
                 ..WriteOptions::default()
             };
-            // A marker stays with the locked version that it hides.
+            // Markers above a locked version stay, because the deleted object would otherwise reappear.
             if entry.is_marker && locked > 0 {
                 continue;
             }
-            // The round judges the lock, too, but it asks only a majority, which need not have the orphan.
+            // The round checks the lock, too, but it reads only a majority of the homes, which may lack the orphan.
             if self.is_locked(entry).await? {
                 locked += 1;
                 continue;
@@ -326,7 +326,7 @@ impl ObjectRef<'_> {
             ..WriteOptions::default()
         };
         if self.bucket.settings.versioning.has_versions() {
-            // A deletion would put a marker.
+            // An ordinary deletion would add a delete marker instead of removing the orphan.
             return self.unjudged().write(PutValue::Expiry, options).await.map(drop);
         }
         self.delete(options).await.map(drop)

@@ -32,7 +32,7 @@ impl SideLines {
         self.0.into()
     }
 
-    /// The sibling's changed value, or else the one among its headers. An amendment is later than every line.
+    /// The sibling's value from its line, or else from its headers. An amended header supersedes the line.
     pub(crate) fn value_of<A: MutableAttribute>(&self, sibling: &Sibling) -> A {
         match self
             .text_of(sibling)

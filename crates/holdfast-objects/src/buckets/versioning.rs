@@ -22,7 +22,7 @@ use crate::error::{BackendResult, OperationError};
 /// The longest default retention, as in AWS.
 const RETENTION_YEARS_MAX: u32 = 100;
 
-/// One atomic change of a bucket. What it does not name stays.
+/// One atomic change of a bucket's versioning. Settings that it leaves unset keep their values.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct VersioningChange {
     /// `Some(false)` suspends versioning.
@@ -41,7 +41,7 @@ pub async fn change_versioning(
 ) -> BackendResult<Arc<Bucket>> {
     let layout = backend.server.node().map(|node| node.layout());
     let apply = |row: &Bucket| {
-        // A change of copies that is under way reaches the bucket's row only at its end.
+        // While the number of copies is changing, the bucket's row has the old number and the layout has both.
         let copies = layout
             .as_ref()
             .map_or([row.settings.n; 2], |layout| layout.n_of(row.settings.copies()));
@@ -89,7 +89,8 @@ impl VersioningChange {
             return Ok(new);
         }
         check_settings(versioning, default_retention, old.conflict, copies)?;
-        // The settings of a closed bucket keep their version, so homes could not tell old writes from new ones.
+        // A bucket that is being deleted keeps its settings version. Homes need a new one in order to refuse writes
+        // that began before this change (rule V4).
         if old.state != BucketState::Live {
             let (state, fault) = (StateChange::Unchanged, WriteFault::BucketDeleting);
             return Err(WriteError { state, fault }.into());
@@ -113,7 +114,8 @@ pub(super) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     Ok(())
 }
 
-/// Refuses a repeated creation that asks for more protection than the bucket has. Its client would rely on it.
+/// Refuses a repeated creation that asks for more protection than the bucket has, because the client would assume that
+/// it got that protection.
 pub(super) fn check_existing_bucket(bucket: &Bucket, new: &CreateBucket) -> BackendResult<()> {
     let lacks = match new.versioning {
         Versioning::Locked if bucket.settings.versioning != Versioning::Locked => "object lock",
@@ -126,7 +128,7 @@ pub(super) fn check_existing_bucket(bucket: &Bucket, new: &CreateBucket) -> Back
         }
         _ => return Ok(()),
     };
-    // Clients take `BucketAlreadyOwnedByYou` for success.
+    // We avoid `BucketAlreadyOwnedByYou`, because clients treat it as success.
     Err(wrong_state(format!(
         "The bucket exists without {lacks}, and nothing was changed. Turn it on with `holdfast bucket set`."
     )))

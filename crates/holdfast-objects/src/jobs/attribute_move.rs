@@ -1,4 +1,5 @@
-//! Moves the changed tags and ACLs of a bucket from their lines in `_beside` into the objects' own records (rule V6).
+//! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records
+//! (rule V6). A *line* is the entry of one sibling in a side record.
 //!
 //! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it when it gets versioning. Once the
 //! cluster uses versions, the other buckets with lines follow, after a day without an older gateway.
@@ -36,16 +37,18 @@ use crate::hidden_buckets::SIDE_BUCKET;
 use crate::listing::{VersionPosition, VersionQuery, page_of_keys, page_of_versions, visible_in};
 use crate::records::{RecordRef, WriteOptions};
 
-/// How often we check which passes are due.
+/// The poll interval of the job: how often it checks whether a bucket's next pass is due.
 const POLL_MS: u64 = 30_000;
 
-/// After this many message lives, no write of a line that began before the move can still arrive (rule G1).
+/// The walk starts this many message lifetimes after the move began, so that no earlier write to a side record can
+/// still arrive (rule G1).
 const MESSAGE_LIVES: u64 = 5;
 
-/// Lines stay for an hour after the move, for readers with an old row. A failed pass is retried as often.
+/// Side records are kept for an hour after the move, for readers that have cached the bucket's old row. A failed pass
+/// is also retried after an hour.
 const HOURS_PER_DAY: u64 = 24;
 
-/// Holds when a node last saw a gateway without versions, in Unix milliseconds.
+/// The cluster setting that records when a node last saw a gateway that lacks versioning, in Unix milliseconds.
 const OLDER_GATEWAY_SETTING: &str = "older-gateway-seen";
 
 /// The move has ended, and the bucket has no lines.
@@ -56,13 +59,13 @@ pub(super) struct AttributeMove {
     pub(super) message_life_ms: u64,
 }
 
-/// Takes one bucket to its next state.
+/// One run of the job, which advances one bucket to the next state of the move.
 pub(super) struct Pass {
     name: String,
     from: AttributeStore,
     at_ms: u64,
     stage: Stage,
-    /// The beginnings of the hashes of the keys that have lines. A line's key names nothing else of its object.
+    /// The 64-bit hash prefixes of the keys that have lines. A side record identifies its object only by that hash.
     hashes: HashSet<u64>,
     /// Keys of the last page that are still to be moved, or lines that are still to be deleted.
     keys: Vec<String>,
@@ -143,7 +146,7 @@ impl AttributeMove {
         let Some(side) = backend.client.bucket(SIDE_BUCKET).await? else {
             return pass.enter(backend, &bucket, DONE).await;
         };
-        // A sibling that only one home has must be found, too.
+        // We read from all N homes, so that we also find a sibling that only one of them has.
         let settings = &mut Arc::make_mut(&mut bucket).settings;
         (settings.r, settings.sloppy) = (settings.n, false);
         let prefix = format!("{}/", bucket.settings.id);
@@ -205,7 +208,7 @@ impl AttributeMove {
 }
 
 impl Pass {
-    /// Finds the keys of the next page that may have lines. Only a null version can, but it need not be current.
+    /// Finds the keys of the next page that may have lines. Only null versions have lines, and they may be noncurrent.
     async fn list_keys(&mut self, backend: &Backend, bucket: &Bucket, after: VersionPosition) -> BackendResult<()> {
         let query = VersionQuery {
             prefix: "",
@@ -289,7 +292,7 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
     Ok(())
 }
 
-/// Keeps buckets from moving while this node serves a gateway that could no longer read them.
+/// Postpones the move while this node serves an older gateway, which could not read a bucket after it has moved.
 pub(super) async fn watch_gateways(backend: Arc<Backend>) {
     let Some(node) = backend.server.node().and_then(|node| node.running()) else {
         return;
@@ -299,14 +302,15 @@ pub(super) async fn watch_gateways(backend: Arc<Backend>) {
         await_registry(&backend, |registry| unfinished(registry).any(is_waiting)).await;
         if node.has_gateway_without_versions() {
             let now = |_: Option<&Arc<str>>| Some(unix_ms().to_string().into());
-            // After a failure there are 23 more attempts before the day is over.
+            // A failure is ignored, because this is retried every hour and the move waits for a whole day.
             let _ = backend.client.change_setting(OLDER_GATEWAY_SETTING, now).await;
         }
         tokio::time::sleep(Duration::from_millis(hour_ms(&backend))).await;
     }
 }
 
-/// The first call in a cluster answers with the present, because no node has watched before.
+/// When an older gateway was last seen. The first call in a cluster stores the current time, because no node has
+/// watched for such gateways before.
 async fn older_gateway_seen_ms(backend: &Backend) -> BackendResult<u64> {
     let or_now = |seen: Option<&Arc<str>>| Some(seen.cloned().unwrap_or_else(|| unix_ms().to_string().into()));
     let seen = backend.client.change_setting(OLDER_GATEWAY_SETTING, or_now).await?;
@@ -328,7 +332,7 @@ fn unfinished(registry: &Registry) -> impl Iterator<Item = &Arc<Bucket>> {
         })
 }
 
-/// Whether every sibling is on its homes, where a walk finds it.
+/// Whether all members are up and hold no hints. Only then is every sibling on its homes, where a walk finds it.
 fn is_settled(backend: &Backend) -> bool {
     backend.server.view().members.iter().all(|member| {
         let hinted = member.facts.as_ref().map(|facts| &facts.hinted);

@@ -235,7 +235,7 @@ impl Pass {
             let mut versions = VecDeque::new();
             for (older, &(index, successor)) in visit.iter().enumerate() {
                 let version = &listed[index];
-                // A current marker stays as long as it hides something.
+                // A current marker must stay as long as an older version remains below it.
                 let is_needed = version.is_marker && successor.is_none() && versions.len() < older;
                 let earliest = backend.earliest_expiration(bucket, rules, version, successor);
                 if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
@@ -264,7 +264,7 @@ impl Pass {
         for (mut due, result) in keys.into_iter().zip(results) {
             due.versions.pop_front();
             if result.is_err() {
-                // The newer versions wait for the next pass, because the age of this one counts from them.
+                // Newer versions wait for the next pass, because removing this version's successor would reset its age.
                 self.walk.leave_long_key();
             } else if !due.versions.is_empty() {
                 self.due_keys.push_back(due);

@@ -13,7 +13,8 @@ use holdfast_core::types::version::VersionRank;
 use crate::listing::VersionPosition;
 use crate::operations::Successor;
 
-/// At this number every second bookmark is dropped, and the pages between the rest are listed once more.
+/// Bounds the memory for one key. At this limit every second bookmark is dropped, at the cost of listing some pages
+/// again.
 const BOOKMARKS_MAX: usize = 256;
 
 /// What the walk needs of a listed version: its key, its rank, and its date.
@@ -51,8 +52,8 @@ impl VersionWalk {
         }
     }
 
-    /// Takes the page at [`Self::position`], and returns what to visit now. `next_key` is that of the page's next
-    /// position. The flag says that the walk has ended.
+    /// Consumes the page at [`Self::position`]. Returns the versions to visit now, and whether the walk has ended.
+    /// `next_key` is the key at which the listing would continue.
     pub(super) fn take(&mut self, page: &[WalkEntry<'_>], next_key: Option<&str>) -> (Vec<KeyVisit>, bool) {
         // The key whose older versions may follow on the next page.
         let cut_key = next_key.filter(|next| page.last().is_some_and(|(key, ..)| key == next));
@@ -72,7 +73,7 @@ impl VersionWalk {
         }
         let (mut visits, mut start) = (Vec::new(), 0);
         for versions in page.chunk_by(|one, other| one.0 == other.0) {
-            // A cut key is listed again from its beginning, by the next page.
+            // A key that continues on the next page is skipped here, and listed again from its newest version.
             if Some(versions[0].0) != cut_key {
                 visits.push(oldest_first((start..).zip(versions), None).0);
                 versions[0].0.clone_into(&mut self.after_key);

@@ -48,7 +48,7 @@ pub fn lost_count(registry: &Registry) -> u64 {
 impl LostKey {
     fn mark_key(&self, marks: &Bucket) -> ObjectKey {
         let Self { bucket, key, version } = self;
-        // The mark of a null version keeps the key that it had before there were versions.
+        // The mark of a null version has no suffix, so that marks written by older releases keep their keys.
         let suffix = if version.is_null() {
             String::new()
         } else {

@@ -157,7 +157,7 @@ impl<'a> SourceObject<'a> {
         }
     }
 
-    /// Judges the client as a reader of the source, and of its tags if those are copied.
+    /// Opens the source, and authorizes the client to read it, and its tags if those are copied.
     pub(super) async fn open(
         backend: &'a Backend,
         caller: &Caller,

@@ -5,7 +5,7 @@
 //!
 //! **Invariant**: an expiry deletes or hides only the siblings that it has read and judged (rule D6).
 //!
-//! **Weak**: a client that makes a version current again, between our last read and its removal, comes too late.
+//! **Weak**: a version is still removed if a client makes it current again between our last read and the removal.
 
 use holdfast_core::types::bucket::{Bucket, Conflict};
 use holdfast_core::types::condition::WriteCondition;
@@ -34,7 +34,7 @@ const HOURS_OF_DAY: u64 = 24;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Successor {
     pub rank: VersionRank,
-    /// Where the version below it stands.
+    /// The age and position of the noncurrent version below this one.
     pub noncurrent: Noncurrent,
 }
 
@@ -167,7 +167,7 @@ impl ObjectRef<'_> {
             Some(successor.noncurrent),
             now_ms,
         );
-        // The round would refuse a locked version as well, but only after its event has been queued.
+        // The round would refuse to remove a locked version, too, but the expiry event would already be queued by then.
         let Some(Expiration { newer_kept, .. }) = due.filter(|_| !sibling.content.lock().is_active(now_ms)) else {
             return Ok(false);
         };
@@ -199,11 +199,11 @@ impl ObjectRef<'_> {
     /// Whether no node has another version of the key. A version that only one home or a stand-in has would
     /// become current without the marker, and the deleted object would return.
     async fn is_only_version(self, marker: VersionRank) -> BackendResult<bool> {
-        // Hints are checked first, so that one that is delivered meanwhile shows on its home.
+        // Hints are checked before the homes, so that a hint that is handed off meanwhile is found on its home.
         let partition = self.backend.server.locate(self.bucket, self.key).await?.partition;
         let view = self.backend.server.view();
         let may_have_hints = view.members.iter().any(|member| {
-            // A member that is down may have taken a hint of which it could not tell us.
+            // A member that is down may hold a hint that it has not gossiped yet.
             let has_none = member.facts.as_ref().map(|facts| !facts.hinted.may_hold(partition));
             !(member.up && has_none.unwrap_or(member.id == view.node))
         });
@@ -230,8 +230,8 @@ impl ObjectRef<'_> {
         Ok(is_written)
     }
 
-    /// The event is queued before the write: after it no pass would find the object again, so a crash would lose
-    /// the event.
+    /// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
+    /// find the object again.
     async fn announce_expiry(self, name: EventName, read: Tick, version: VersionId) -> BackendResult<()> {
         self.events().require_room(name).await?;
         self.events().announce(name, Tick(read.0 + 1), version, None).await

@@ -31,8 +31,8 @@ impl Backend {
         Ok(self.client.list(list).await?)
     }
 
-    /// The position that a client's markers name. A plain id is looked up. If that version is gone, the listing repeats
-    /// its key, which is better than to leave out versions.
+    /// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that
+    /// version is gone, the listing restarts its key, because duplicates are better than missing versions.
     pub async fn version_position(
         &self,
         bucket: &Bucket,

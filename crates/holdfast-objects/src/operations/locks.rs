@@ -1,7 +1,7 @@
 //! Object lock (rule V8): the lock of a new version, and reads and changes of retention and legal hold.
 //!
-//! **Invariant**: only a round judges whether a lock allows a change or a removal. This file judges the client, and
-//! tells the round whether it may bypass governance.
+//! **Invariant**: only a round decides whether a lock allows a change or a removal. This file authorizes the client,
+//! and tells the round whether the client may bypass governance retention.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
@@ -39,7 +39,7 @@ impl ObjectRef<'_> {
             lock: Some(&lock),
             ..wanted.knowing(facts.as_deref())
         };
-        // Not every front end has the lock among the headers by which the request was judged.
+        // We authorize again with the lock, because not every front end included it in the first check.
         self.require(caller, wanted)?;
         if lock.retention.is_some() {
             self.require(caller, wanted.also("PutObjectRetention"))?;
@@ -51,7 +51,7 @@ impl ObjectRef<'_> {
         Ok(attributes::add(stored, &lock)?)
     }
 
-    /// Gives a version the bucket's default retention when it is committed, and keeps the key that it needs.
+    /// Applies the bucket's default retention at commit time, and pins the encryption key of a locked version.
     pub(super) async fn finish_lock(self, headers: &mut StoredHeaders) -> BackendResult<()> {
         if self.bucket.settings.versioning != Versioning::Locked {
             return Ok(());
@@ -66,7 +66,7 @@ impl ObjectRef<'_> {
         self.keep_key(headers).await
     }
 
-    /// Keeps the named key of a version that is about to be locked from being deleted.
+    /// Pins the named encryption key of a version that is about to be locked, so that the key cannot be deleted.
     async fn keep_key(self, headers: &[(String, String)]) -> BackendResult<()> {
         match Attributes::new(headers).key_source() {
             KeySource::Named(id) => Box::pin(self.backend.note_locked_key(self.bucket, id)).await,
@@ -133,8 +133,8 @@ impl ObjectRef<'_> {
         Err(CONTENDED)
     }
 
-    /// A job never may. A client that asks without the right is treated as one that has not asked, because tools send
-    /// the header with every removal.
+    /// Whether the caller may bypass governance retention. A job never may. A request without the right is not refused
+    /// but handled without the bypass, because tools send the header with every removal.
     pub(super) fn may_bypass_governance(self, lock: Option<&Lock>) -> bool {
         let wanted = WantedAction {
             lock,

@@ -109,14 +109,14 @@ impl<'a> ObjectRef<'a> {
         Self { encryption, ..self }
     }
 
-    /// Another version of the object. This judges no client: a front end names the version when it opens the object.
+    /// Selects another version of the object, without authorization. Front ends authorize a version when they open it.
     #[must_use]
     pub fn at(self, version: Option<VersionId>) -> Self {
         let version = named_version(self.bucket, version);
         Self { version, ..self }
     }
 
-    /// The id as clients learn it. `None` in a bucket that never had versioning.
+    /// The version id to report to clients. `None` in a bucket that never had versioning.
     pub fn shown_version(self, version: VersionId) -> Option<VersionId> {
         shown_version(self.bucket, version)
     }

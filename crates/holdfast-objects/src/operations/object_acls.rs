@@ -103,7 +103,7 @@ impl ObjectRef<'_> {
                 .await?;
             let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
             let version = got.record.version();
-            // No change replaces the owner, so the header tells it.
+            // The owner never changes, so the one in the stored header is always correct.
             let acl = requested.resolve(Attributes::of(sibling).get::<Acl>().owner, bucket_owner)?;
             self.check_acl(caller, &acl).await?;
             // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.

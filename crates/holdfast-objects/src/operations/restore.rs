@@ -26,14 +26,14 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
 
-/// The headers by which a put would ask for the encryption that a version has. Policies judge a restore by them.
+/// The request headers that would select a stored version's encryption. Policies evaluate a restore against them.
 fn encryption_request(stored: &[(String, String)]) -> HeaderMap {
     let lines = shown_encryption(stored).filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
     lines.collect()
 }
 
 impl Backend {
-    /// The bucket, if the client may do this put. Where a policy demands encryption, that of the version counts.
+    /// Authorizes the restore as a put, and returns the bucket. Policy conditions see the old version's encryption.
     pub async fn bucket_for_restore(
         &self,
         caller: &Caller,
@@ -58,7 +58,7 @@ impl Backend {
 }
 
 impl ObjectRef<'_> {
-    /// The bucket must come from [`Backend::bucket_for_restore`]. The read of the old version is judged here.
+    /// The bucket must come from [`Backend::bucket_for_restore`]. This method authorizes the read of the old version.
     pub async fn restore(
         self,
         caller: &Caller,
@@ -99,7 +99,7 @@ impl ObjectRef<'_> {
         Box::pin(target.copy_sibling(&source, unchanged, options)).await
     }
 
-    /// A copy in one piece would change the ETag, and could not exceed 5 GiB.
+    /// Restores a multipart object part by part, because a single copy would change the ETag and is limited to 5 GiB.
     async fn restore_parts(
         self,
         caller: &Caller,

@@ -40,7 +40,7 @@ pub struct WriteOptions {
     pub condition: Option<Box<WriteCondition>>,
     /// The event of a new object.
     pub event: EventName,
-    /// The client wants a removal to bypass governance retention. The removal judges whether it may.
+    /// The client has asked to bypass governance retention. The removal checks whether it has that right.
     pub asks_bypass: bool,
 }
 
@@ -74,8 +74,8 @@ pub(crate) fn named_version(bucket: &Bucket, version: Option<VersionId>) -> Opti
     shown_version(bucket, version?)
 }
 
-/// The id as clients learn it. A bucket that never had versioning names none. An id other than null shows that
-/// versioning was turned on while the request ran.
+/// The version id to report to clients, or `None` in a bucket that never had versioning. A non-null id is reported even
+/// then, because it means that versioning was enabled while the request ran.
 pub(crate) fn shown_version(bucket: &Bucket, version: VersionId) -> Option<VersionId> {
     (bucket.settings.versioning.has_versions() || !version.is_null()).then_some(version)
 }

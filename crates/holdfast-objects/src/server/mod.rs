@@ -52,8 +52,8 @@ pub trait Server: Send + Sync + 'static {
     fn node(&self) -> Option<&dyn NodeControl>;
     /// The members, as this server sees them.
     fn view(&self) -> ClusterView;
-    /// The members that keep the cluster from its first use of versions (rule V12). A gateway knows only those that it
-    /// is connected to.
+    /// The members whose release is too old for versioning (rule V12). A gateway knows only those that it is connected
+    /// to.
     fn members_without_versions(&self) -> Vec<OlderMember> {
         Vec::new()
     }

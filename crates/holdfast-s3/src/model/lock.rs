@@ -144,7 +144,7 @@ fn invalid(argument: &str, message: &str) -> S3Error {
     InvalidArgument.because(message).with("ArgumentName", argument)
 }
 
-/// The messages are AWS's, because backup tools search them.
+/// The messages match those of AWS, because backup tools search for their text.
 impl S3Error {
     #[must_use]
     pub fn locked() -> Self {

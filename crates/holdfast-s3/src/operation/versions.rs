@@ -113,7 +113,7 @@ pub(crate) fn put_retention(_: &S3Head, document: &[u8]) -> S3Result<S3Operation
             ));
         }
     };
-    // An element that is dropped here would turn the request into the removal of the retention.
+    // Unknown elements are refused, because ignoring a misspelled one would turn the request into a removal.
     root.finish_without_text()?;
     Ok(S3Operation::Lock(LockOperation::SetRetention(retention)))
 }
@@ -133,7 +133,7 @@ fn refuse_event_holds(retention: &Element) -> S3Result<()> {
     Ok(())
 }
 
-/// AWS calls a missing document of object lock malformed.
+/// Parses a required object lock document. Like AWS, it reports a missing one as malformed.
 fn required(document: &[u8], root: &str) -> S3Result<Element> {
     if document.is_empty() {
         return Err(malformed(format!("the request needs the document {root}")));

@@ -119,8 +119,8 @@ const VERSION_ACTIONS: [(&str, &str); 8] = [
     ("ListBucket", "ListBucketVersions"),
 ];
 
-/// The action by which a request is judged. In a bucket that never had versioning, the id `null` and the
-/// listing of versions show nothing that the plain requests do not show, so they need no other action.
+/// The action that a policy must allow for a request. In a bucket that never had versioning, the id `null` and the
+/// listing of versions reveal nothing beyond the plain requests, so the plain actions suffice.
 pub fn judged_action(action: &'static str, names_version: bool, bucket_has_versions: bool) -> &'static str {
     if !bucket_has_versions {
         return plain_action(action);

@@ -190,7 +190,7 @@ impl Statement {
     }
 
     fn applies(&self, request: &PolicyRequest<'_>, budget: &Budget) -> bool {
-        // Otherwise enabling versioning would open a way around each `Deny` that was written before.
+        // A `Deny` of the plain action applies too, or enabling versioning would bypass existing policies.
         let denies_plain_action = || {
             self.effect == Permission::Denied
                 && !self.actions.is_negated

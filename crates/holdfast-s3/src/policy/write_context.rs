@@ -97,7 +97,7 @@ impl WriteFact {
             Self::Stored(name) | Self::Header(name) => Values::One(header(name)),
             Self::LockMode => Values::of_option(lock(request).retention.map(|it| it.mode.name())),
             Self::LockUntil => Values::of_option(lock(request).retention.map(|it| iso_date(it.until_ms))),
-            // A day that has begun counts, so that "30 days from now" is 30 when the request arrives.
+            // Days are rounded up, so that "30 days from now" still counts as 30 when the request arrives.
             Self::LockDays => Values::of_option(lock(request).retention.map(|it| {
                 let remaining_s = (it.until_ms / 1_000).saturating_sub(request.now_s);
                 remaining_s.div_ceil(DAY_S).to_string()

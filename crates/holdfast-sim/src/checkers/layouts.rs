@@ -113,7 +113,7 @@ fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
         .map(|bucket| bucket.settings.copies())
 }
 
-/// The same, but what is left of a bucket whose name was used again has the default N.
+/// The N of a bucket. The leftovers of a deleted bucket whose name was reused have the default N.
 pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
     let known = registry.bucket_by_id(bucket).map(|bucket| bucket.settings.copies());
     known.or_else(|| {

@@ -110,7 +110,7 @@ pub enum Promise {
     AmendmentsKept,
     /// A locked version stays, and its lock is not weakened, unless that lock allows it (rule V8).
     LocksKept,
-    /// The index of versions on each disk is what its records demand.
+    /// The index of versions on each disk matches the records on that disk.
     IndexFits,
 }
 

@@ -1,8 +1,8 @@
 //! *An acknowledged version is neither lost nor hidden behind an older one, a removed one never
 //! returns, one put leaves one version, and a lock holds* (rules V1 to V11).
 //!
-//! These checkers go only by what the history calls sure, so they are never wrong about correct nodes.
-//! Reads that stand-ins answered are checked for their bytes only.
+//! These checkers use only facts that the history guarantees, so they report no false positives. Reads that stand-ins
+//! answered are checked for their bytes only.
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::ids::{SYSTEM_BUCKET, VersionId};
@@ -101,9 +101,10 @@ pub fn check_row(truth: &mut VersionsTruth, coverage: &mut Coverage, change: &Ro
     Ok(())
 }
 
-/// Checks a write that has just been acknowledged. `changes` are those of its bucket's versioning.
+/// Checks a write that has just been acknowledged. `changes` lists the changes of its bucket's versioning.
 pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, changes: &[(u64, u64)]) -> Verdict {
-    // A round may replace a null version before any disk has it.
+    // One round may decide several writes of the null version and store only the last, so an acknowledged one may never
+    // reach a disk.
     let is_stored = !write.ranks.is_empty() || write.is_round && write.is_null();
     if write.makes_version() && (write.version != Some(named) || !is_stored) {
         return broken(Promise::OnePutOneVersion, write, &format!("is acknowledged as {named}"));
@@ -137,7 +138,7 @@ pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, c
             None => Ok(()),
         };
     }
-    // With outdated settings a round may look at the null version only.
+    // A round whose settings predate versioning reads only the null version, so its condition cannot be checked.
     if !write.settings.versioning.has_versions() && history.versions().any(|version| !version.is_null()) {
         return Ok(());
     }
@@ -149,7 +150,8 @@ pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, c
     })
 }
 
-/// A condition that holds is a read of the current version, and only one write may follow that version.
+/// Checks a successful conditional write as a read of the current version, and that no other write with the same
+/// condition has also succeeded.
 fn check_condition(history: &KeyHistory, write: &VersionWrite, span: Span) -> Verdict {
     let found = match &write.expected {
         Expected::Anything => return Ok(()),
@@ -163,13 +165,13 @@ fn check_condition(history: &KeyHistory, write: &VersionWrite, span: Span) -> Ve
         other.request != write.request && other.expected == write.expected && other.acked_us().is_some() && stays(other)
     };
     match history.0.iter().find(is_rival) {
-        // A plain put of the null version may rise above a round that has found it.
+        // The null version is exempt, because the second pass of a plain put may supersede a round that has matched it.
         Some(rival) if stays(write) && !found.is_null() => broken(Promise::Linearizable, rival, "has won, too"),
         _ => Ok(()),
     }
 }
 
-/// The write behind the value or marker that a record shows, after checking that it is what was written.
+/// Finds the write that produced a record's value or marker, and checks that the record matches that write.
 pub fn written<'h>(history: &'h KeyHistory, record: &Record) -> Result<Option<&'h VersionWrite>, (Promise, String)> {
     let Some(sibling) = record.shown() else { return Ok(None) };
     let Some(write) = history.position_of(sibling).map(|at| &history.0[at]) else {
@@ -192,7 +194,7 @@ pub fn written<'h>(history: &'h KeyHistory, record: &Record) -> Result<Option<&'
 
 /// Checks the tags and the lock that a read shows of a version.
 pub fn check_amendments(history: &KeyHistory, version: &VersionWrite, sibling: &Sibling, span: Span) -> Verdict {
-    // A put that takes effect again brings its first headers, if its record was replaced or collected.
+    // A late retry of the put restores its original headers, if its record was replaced or collected meanwhile.
     let may_be_put_again = version.is_null() || version.is_forgotten;
     let is_due = |write: &VersionWrite| write.is_due(span) && (!may_be_put_again || version.precedes(write));
     let tagged = || {

@@ -39,7 +39,7 @@ pub enum Action {
     Amend(Amendment),
 }
 
-/// The condition of a write. It is stated anew here, so that a fault in the core's cannot hide.
+/// The condition of a write. It is independent of the core's type, so that the checker does not share a bug in that.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Expected {
     Anything,
@@ -139,13 +139,13 @@ impl VersionWrite {
         }
     }
 
-    /// From when it cannot take effect again. Receipts settle a round whatever became of its attempts.
+    /// The time after which the write cannot take effect again. Receipts deduplicate all attempts at a round.
     #[must_use]
     pub fn settled_us(&self) -> Option<u64> {
         self.acked_us().filter(|_| self.is_round || !self.is_abandoned)
     }
 
-    /// Whether a read must know of it.
+    /// Whether a read during this span must reflect the write.
     #[must_use]
     pub fn is_due(&self, span: Span) -> bool {
         let is_acked = matches!(self.fate, Fate::Acked { .. });
@@ -158,13 +158,13 @@ impl VersionWrite {
         self.fate != Fate::Refused && self.begun_us <= by_us
     }
 
-    /// Whether it had ended for good when the other one began, and the homes have ordered both.
+    /// Whether this write was settled before the other one began, and the homes have acknowledged both.
     #[must_use]
     pub fn precedes(&self, other: &Self) -> bool {
         self.settled_us().is_some_and(|at_us| at_us < other.begun_us) && other.acked_us().is_some()
     }
 
-    /// The amendment, if this is one of that version.
+    /// This write's amendment, if it amends the given version.
     #[must_use]
     pub fn amendment_of(&self, version: &Self) -> Option<&Amendment> {
         match &self.action {
@@ -272,7 +272,7 @@ impl KeyHistory {
         }))
     }
 
-    /// What is sure to be left at this time of the lock that a write has set.
+    /// The part of a write's lock that is guaranteed to be still in force at this time.
     #[must_use]
     pub fn left_of(&self, version: &VersionWrite, (by, lock): (&VersionWrite, Lock), at_us: u64) -> Lock {
         let later = self
@@ -307,7 +307,8 @@ impl KeyHistory {
         );
         let at_us = removal.acked_us().map_or(by_us, |acked_us| acked_us.min(by_us));
         let is_set = |(by, _): &(&VersionWrite, Lock)| by.makes_version() || by.acked_us().is_some();
-        // A plain removal is seen by readers until the round that overrules it has ended.
+        // Readers see a plain removal until the locking round has ended, so only a lock from the put is sure to stop
+        // it.
         let is_in_time = |(by, _): &(&VersionWrite, Lock)| removal.is_round || by.makes_version();
         self.locks(version).filter(is_set).filter(is_in_time).any(|set| {
             let left = self.left_of(version, set, at_us);

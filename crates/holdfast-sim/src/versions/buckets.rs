@@ -51,7 +51,7 @@ pub(super) struct Buckets {
     planted: Option<Planted>,
     pub(super) all: Vec<KnownBucket>,
     weights: Vec<u64>,
-    /// With whether every member had synced the closing.
+    /// The deleted buckets, each with whether every member had synced its closing.
     pub(super) deleted: BTreeMap<BucketId, bool>,
 }
 

@@ -26,7 +26,7 @@ pub(super) enum Task {
     Look(AfterLook),
     /// Creates the bucket, or changes its versioning.
     WriteRow(Box<Bucket>),
-    /// With whether every member had synced the closing.
+    /// Deletes the bucket. The flag says whether every member had synced its closing.
     Delete(Box<BucketDeletion>, bool),
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Call {
     /// The attempt in flight.
     pub(super) token: Option<ClientToken>,
     pub(super) may_have_changed: bool,
-    /// Where the history has it, if it writes an object.
+    /// The key and the position of this call in the history, if it writes an object.
     entry: Option<(ObjectKey, usize)>,
 }
 

@@ -44,7 +44,7 @@ pub(crate) struct VersionClients {
     planned: Vec<Call>,
     phase: Phase,
     rng: Rng,
-    /// Clients begin at multiples of this time, so that they meet.
+    /// Clients begin their calls at multiples of this time, so that the calls race.
     beat_us: u64,
     buckets: Buckets,
     counts: BTreeMap<BucketId, ObjectCount>,

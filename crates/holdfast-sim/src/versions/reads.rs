@@ -16,7 +16,7 @@ use crate::monitor::Monitor;
 use crate::rng::Rng;
 use crate::truth::versions::{KeyHistory, Span};
 
-/// More pages than a run has versions mean that a listing goes round in a circle.
+/// A listing with more pages than this is in an endless loop, because no run writes so many versions.
 const PAGES_MAX: usize = 2_000;
 
 fn get(bucket: &KnownBucket, name: &str, version: Option<VersionId>, bodies: WantedBodies) -> Call {
@@ -87,7 +87,7 @@ fn seen_in(record: &Record) -> Option<SeenVersion> {
     })
 }
 
-/// What a strict read has shown, every later read must know (rule C5).
+/// Records that a strict read has returned a version, because every later read must then reflect it (rule C5).
 fn note_shown(history: &mut KeyHistory, record: &Record, now_us: u64) {
     if let Some(at) = record.shown().and_then(|sibling| history.position_of(sibling)) {
         history.0[at].shown_us.get_or_insert(now_us);

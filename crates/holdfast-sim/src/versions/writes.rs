@@ -102,7 +102,8 @@ pub(super) fn after_get(
             }
             Some(expiry)
         }
-        // Two expiries of one version make one marker, which the history could not give to either.
+        // Each version is expired only once, because two expiries write the same marker, and the history could not
+        // attribute it to either.
         (None, _) if bucket.expired.insert((get.key.key.clone(), above)) => {
             let date_ms = draft.now_ms;
             Some(draft.put(PutValue::ExpiryMarker { above, date_ms }))
@@ -138,7 +139,7 @@ impl Draft {
         Call::new(self.bucket, self.request(value), Task::Write(Vec::new()))
     }
 
-    /// Some end within the run, and some are longer than a wrong clock is ahead of the others.
+    /// Draws a retention. Some end within the run, and some are longer than the skew of a wrong clock.
     fn retention(&self, rng: &mut Rng) -> Retention {
         Retention {
             mode: *rng.pick(&[RetentionMode::Governance, RetentionMode::Compliance]),

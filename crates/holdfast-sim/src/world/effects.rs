@@ -167,7 +167,7 @@ impl World {
     pub fn dead_chunk(&self) -> Option<String> {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
-        // No home collects in a bucket whose name was used again.
+        // Homes collect no garbage in a deleted bucket whose name was reused.
         let is_past = |bucket| {
             let mut members = self.members.iter();
             members.any(|of| matches!(&of.process, Process::Up(node) if node.registry().is_past(bucket)))
@@ -307,7 +307,7 @@ impl World {
             envelope.message,
             Message::Round { .. } | Message::Read { .. } | Message::List { .. }
         );
-        // A version that only some homes have is what makes gets and listings ask twice.
+        // A lost write leaves a version on only some homes, which makes gets and listings take a second round trip.
         let is_at_risk = is_at_risk || monitor.versions.is_some() && matches!(envelope.message, Message::Write(_));
         let is_racing = monitor.chosen.is_some() || monitor.versions.is_some() && self.faults_from_us.is_some();
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)

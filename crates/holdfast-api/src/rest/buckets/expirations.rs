@@ -64,7 +64,7 @@ impl Forecast {
                 let page = page_of_versions(&backend.client, bucket, query).await?;
                 for listed in page.versions().collect::<Vec<_>>() {
                     if listed.key != key {
-                        // An answer ends only between keys, because a version is judged by the newer ones.
+                        // A response never ends inside a key, because a version's expiry depends on the newer versions.
                         if !key.is_empty() && begun.elapsed() >= ANSWER_AFTER {
                             return Ok(Some(key));
                         }
@@ -102,7 +102,8 @@ impl Forecast {
             };
         }
         let Some(expiration) = expiration else { return Ok(()) };
-        // A lock keeps an old version, but does not keep a marker from hiding the current one.
+        // A lock delays only the removal of a noncurrent version. The current version expires on time even if it is
+        // locked, because its expiry only adds a delete marker.
         let header = listed.content.headers().find(|(name, _)| *name == LOCK_HEADER);
         let lock = Lock::decode(noncurrent.and(header).map(|(_, value)| value));
         if lock.legal_hold == Some(true) {

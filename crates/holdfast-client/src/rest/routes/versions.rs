@@ -90,7 +90,7 @@ impl RestClient {
             .await
     }
 
-    /// Copies a version on top of its key. It takes as long as a copy: see [`RestClient::without_timeout`].
+    /// Copies a version to a new current version. It takes as long as a copy: see [`RestClient::without_timeout`].
     pub async fn restore(&self, version: &HfUri) -> Result<RestAnswer<WriteResultJson>, Error> {
         let path = ["buckets", &version.bucket, "restore", key_segment(version)?];
         self.ask(Call::new(Method::POST, &path).query(&version_query(version, false)))

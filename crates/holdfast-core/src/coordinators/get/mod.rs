@@ -80,9 +80,9 @@ pub(crate) struct GetOp {
     loading: Option<OwnRead>,
     /// Other nodes are asked. They are not while the own copy may still be loaded in time.
     asks_others: bool,
-    /// `None`: the get is of one record, and not of whichever version is the current one.
+    /// Set if the get searches for the current version. `None`: it reads one known record.
     versions: Option<VersionsAsked>,
-    /// This node's copy is asked by a message, like any other, so that it waits for rounds again (rule C5).
+    /// The coordinator reads its own copy by a message to itself, so that the read waits for rounds again (rule C5).
     asks_itself: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a get reads of its coordinator's own disk: a copy, or a hint.
+//! Reads the coordinator's own copy or hint for a get.
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::GetOp;

@@ -61,7 +61,7 @@ impl GetOp {
         }
     }
 
-    /// A node holds what this one has shown.
+    /// Counts a node whose digest matched ours as if it had sent the same answer as this node.
     pub(super) fn add_same_versions(&mut self, me: NodeId, node: NodeId) {
         let mut answers = self.versions.iter().flat_map(|asked| &asked.answers);
         if let Some((_, own)) = answers.find(|(answered, _)| *answered == me) {
@@ -69,7 +69,7 @@ impl GetOp {
         }
     }
 
-    /// Returns the version to answer with, whose records are then the copies of this get. `None`: the nodes must be
+    /// Returns the version to answer with, and makes its records the copies of this get. `None`: the nodes must be
     /// asked again.
     pub(super) fn choose_version(&mut self, step: &mut CoordinatorStep<'_>) -> Option<VersionId> {
         let Some(asked) = &mut self.versions else {

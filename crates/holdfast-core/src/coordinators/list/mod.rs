@@ -55,12 +55,12 @@ struct ShardFetch {
     answer_count: usize,
     /// How far the first copy's walk came, and the digest of what it found.
     known: Option<(WalkEnd, Digest)>,
-    /// The walks of a bucket with versions, once they have turned out to differ.
+    /// Set in a bucket with versions once the walks of the copies must be reconciled.
     settling: Option<VersionWalks>,
 }
 
 impl ShardFetch {
-    /// Takes the answers of a stage. Returns whether the copies must be asked about some keys.
+    /// Processes the answers of a stage. Returns whether follow-up questions about some keys are needed.
     fn needs_questions(&mut self, kind: WalkKind) -> bool {
         match &mut self.settling {
             Some(settling) => settling.settle(),
@@ -358,7 +358,7 @@ impl ListOp {
     fn walk(&self) -> ShardWalk {
         let mut shards = u32::from(self.list.settings.shards).max(1);
         if self.kind() == WalkKind::Versions {
-            // The versions of one key may fill the page, and then only its shard runs out of rows.
+            // The versions of one key may fill the page, so the page is divided only among the shards being fetched.
             shards = self.fetch.len().max(1) as u32;
         }
         let wanted = self.page.missing() as u32;
@@ -391,7 +391,7 @@ impl ListOp {
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
             let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
-            // Questions reach this node as a message, too, so that they wait for rounds again (rule C5).
+            // This node sends follow-up questions to itself as a message, so that they wait for rounds again (rule C5).
             if *node == step.me() && shards.iter().all(|shard| shard.questions.is_empty()) {
                 step.load_for(self.id, step.rows().load_for_walks(&self.walk(), &shards));
                 continue;
@@ -524,7 +524,7 @@ impl Operation<CoordinatorLayer> for ListOp {
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
         let (me, walk) = (step.me(), self.walk());
-        // Any two scans count as equal, so a question to this node would take this load for its own.
+        // All scan loads compare equal, so a follow-up question to this node would mistake this load for its own.
         step.forget_loaded();
         let fetches = self.asked.remove(&me).unwrap_or_default();
         match result {

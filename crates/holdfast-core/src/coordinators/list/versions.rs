@@ -1,7 +1,7 @@
 //! Merges the walks of one shard of a bucket with versions (rules Q4, V3). Pure: no messages, no disk.
 //!
-//! What all copies show alike is taken. Where they differ, one may hold a removal or a later attempt, which no
-//! walk shows. So all are asked about those keys, as by a get, until each is settled.
+//! Rows on which all copies agree are accepted. Where the copies differ, one may hold a removal or a later attempt at a
+//! put, which walks do not return. So all copies are asked about those keys, as in a get, until each is settled.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -21,7 +21,7 @@ use crate::wire::message::{ShardWalk, VersionsHeld, WalkEnd, WalkKind};
 struct KeyVersions {
     /// The records that are settled.
     records: Vec<EncodedRecord>,
-    /// The highest rank that a copy took for live. Behind it, that copy has skipped the key's group.
+    /// The highest rank that any copy considered live. After that row, the copy skipped the rest of the key's group.
     first_live: Option<VersionRank>,
 }
 
@@ -29,12 +29,12 @@ struct KeyVersions {
 #[derive(Default)]
 struct OpenKey {
     search: CurrentSearch,
-    /// The versions that not all walks show alike.
+    /// The versions on which the walks disagree.
     differing: BTreeSet<VersionId>,
     answers: VersionAnswers,
 }
 
-/// The walks of one shard, while they are settled.
+/// The state of reconciling the walks of one shard.
 pub(super) struct VersionWalks {
     kind: WalkKind,
     keys: BTreeMap<String, KeyVersions>,
@@ -47,7 +47,7 @@ const fn is_live(kind: WalkKind, record: &EncodedRecord) -> bool {
     record.is_visible() || matches!(kind, WalkKind::Versions)
 }
 
-/// Takes a walk with which all copies agree.
+/// Converts a walk with which all copies agree, and which therefore needs no merge.
 pub(super) fn agreed_walk(
     kind: WalkKind,
     CopyWalk {
@@ -101,7 +101,7 @@ impl VersionWalks {
         }
     }
 
-    /// What the copies must be asked. Empty: all is settled.
+    /// The follow-up questions for the copies. The list is empty once all keys are settled.
     pub(super) fn questions(&self) -> Vec<(String, VersionQuestion)> {
         let question = |(key, open): (&String, &OpenKey)| (key.clone(), open.search.question.clone());
         self.open.iter().map(question).collect()
@@ -118,7 +118,7 @@ impl VersionWalks {
         }
     }
 
-    /// All copies have answered: settles the keys that need no further question.
+    /// Settles the keys that need no further question. Call it once all copies have answered.
     pub(super) fn settle(&mut self) {
         self.open.retain(|key, open| {
             let answers = core::mem::take(&mut open.answers);
@@ -141,8 +141,8 @@ impl VersionWalks {
         });
     }
 
-    /// The live rows. A version counts only where its merged record puts it; otherwise one that a copy has under
-    /// an older tick would come twice.
+    /// Returns the live rows. A version is listed only at the rank of its merged record, because it would appear twice
+    /// if a copy still has it under an older tick.
     pub(super) fn merged(self, walk: &ShardWalk, feed: &ShardFeed) -> MergedWalk {
         let (kind, mut end, mut live) = (self.kind, self.end, Vec::new());
         let mut done_group: Option<String> = None;
@@ -168,7 +168,8 @@ impl VersionWalks {
                 done_group = group.map(String::from);
                 live.extend(records.into_iter().map(|record| (key.clone(), record)));
             } else if group.is_some() && first_live.is_some() {
-                // What that copy has in the rest of the group is unknown, so the merged walk ends here.
+                // A copy skipped the rest of this group after a row that proved not to be live. The skipped rows are
+                // unknown, so the merged walk ends here.
                 end = WalkEnd::at((&key, Reverse(first_live.filter(|_| kind == WalkKind::Versions))));
                 break;
             }

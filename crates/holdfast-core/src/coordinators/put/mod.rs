@@ -80,7 +80,7 @@ struct PutRequest {
     is_blind: bool,
     /// A job deletes what it has read (rule D6).
     is_expiry: bool,
-    /// The dot of a write that takes none from the clock.
+    /// Set for a write whose dot does not come from the clock: a removal or a lifecycle job's marker.
     fixed_dot: Option<Dot>,
     /// The write must end up above all versions of its key (rule V3).
     becomes_current: bool,

@@ -169,7 +169,7 @@ impl PutOp {
         };
         let beyond = self.pass.beyond.clone().unwrap_or_default();
         let alive = copy.record.siblings().iter().any(|sibling| beyond.covers(sibling.dot));
-        // Another attempt at a version may lie below what the homes have shown to this one.
+        // For a version with an id, the other attempt may rank below the versions that the homes reported to this one.
         if alive || !self.place.version.is_null() || !copy.record.context().includes(&beyond) {
             return self.fail(step, timed_out_write(&self.pass.tally));
         }

@@ -1,7 +1,7 @@
 //! The write of a version with an id: a put, a marker or a removal (rules V1 to V3, V9).
 //!
-//! It is an ordinary write of a record of its own. Attempts at it meet in that record, so no context must
-//! cover them. What remains is its rank: a put must end up above all versions that were acknowledged before it.
+//! Each version is a separate record. All attempts at one write merge in that record, so no causal context is needed to
+//! deduplicate them. This file handles the rank: a put must rank above all versions that were acknowledged before it.
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::put::{NotBegun, OwnSibling, PutOp};
@@ -54,12 +54,13 @@ impl PutOp {
                 if is_final || self.request.granted_up_to == Tick(0) {
                     self.carry_on_version(step, copy, is_final)
                 } else {
-                    // Another home may have made a higher attempt, which would later lift the version.
+                    // Another home may have coordinated an attempt with a higher tick, which would reorder the version
+                    // when it is merged later.
                     self.write_own(step, Some(copy), Context::new())
                 }
             }
             None if !was_answered => self.write_own(step, None, Context::new()),
-            // The other homes know what became of it. The client's next attempt asks them.
+            // Only the other homes know the outcome of the earlier attempt, so we fail and let the client retry.
             _ => {
                 self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
                 Err(NotBegun::Answered)
@@ -67,7 +68,7 @@ impl PutOp {
         }
     }
 
-    /// Sends the record of an earlier attempt again. Unless its rank is final, it may still have to rise.
+    /// Resends the record of an earlier attempt. Unless its rank is final, it may still need a higher tick.
     fn carry_on_version(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -93,7 +94,7 @@ impl PutOp {
         self.request.fixed_dot.is_some() && matches!(self.sibling.content.kind, SiblingKind::Deleted)
     }
 
-    /// The record of this write alone.
+    /// A record that contains only this write.
     pub(super) fn version_record(&self) -> Record {
         let sibling = if self.is_removal() {
             Sibling::removal(Dot::default())
@@ -111,7 +112,7 @@ impl PutOp {
         step.rows_mut().highest_dot_or_repair(self.role.held(), &self.place)
     }
 
-    /// Asks for another pass if this node has seen a higher version than the dot that the write has already.
+    /// Requests another pass if this node has seen a version with a higher dot than that of this write.
     pub(super) fn note_own_highest(&mut self, step: &mut CoordinatorStep<'_>) -> Result<(), ReadError> {
         let highest = self.own_highest(step)?;
         if highest > self.sibling.dot {
@@ -126,7 +127,7 @@ impl PutOp {
         self.pass.beyond.get_or_insert_default();
     }
 
-    /// Remembers that this version has its rank, so that a repeated request does not lift it above later ones.
+    /// Remembers that this put was answered, so that a retry does not raise it above versions that were written later.
     pub(super) fn remember_answer(&self, step: &mut CoordinatorStep<'_>) {
         if !self.place.version.is_null() && self.request.becomes_current {
             let OwnSibling { dot, content, .. } = &self.sibling;

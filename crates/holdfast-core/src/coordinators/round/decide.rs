@@ -27,14 +27,14 @@ const INHERITED_MAX: usize = 128;
 /// A proposal takes no further write once the bodies of its versions have this many bytes.
 const VERSIONS_BYTES_MAX: usize = 1 << 20;
 
-/// What a write is told if the proposal is chosen.
+/// The result that a write returns if the proposal is chosen.
 pub(super) type Decision = Result<Written, WriteFault>;
 
 #[derive(Clone)]
 pub(super) struct Written {
     pub(super) dot: Dot,
     pub(super) version: VersionId,
-    /// The context that the write has left.
+    /// The causal context after the write.
     pub(super) context: Context,
 }
 
@@ -102,7 +102,7 @@ impl Draft {
             && self.versions.suffice_for(write, &self.proposal.copy.record)
     }
 
-    /// What the homes must be asked before anything can be proposed. `None`: this draft can be.
+    /// The question that the homes must answer before this draft can be proposed. `None`: nothing is missing.
     pub(super) fn missing_versions(&self) -> Option<VersionQuestion> {
         self.versions.missing(self.decided > 0)
     }
@@ -200,7 +200,7 @@ impl Draft {
         outcome.map(|dot| (dot, write.version)).map_err(WriteFault::Unmet)
     }
 
-    /// Changes the proposal by a write, if its condition holds. Returns the dot that it has taken.
+    /// Applies a write to the proposal if its condition holds. Returns the dot of the write.
     fn apply(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, mut dot: Dot) -> Result<Dot, Unmet> {
         let copy = &mut self.proposal.copy;
         if write.intent == Intent::AbortUpload {

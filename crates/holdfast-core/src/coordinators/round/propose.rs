@@ -114,7 +114,7 @@ impl ProposeOp {
         *self.queue(step) = queue;
     }
 
-    /// Fails the writes that have waited past their deadline, or past a change of versioning (rule V4).
+    /// Fails the waiting writes whose deadline has passed, or whose settings predate a change of versioning (rule V4).
     fn fail_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
         let changed_in = step.buckets().versioning_changed_in(self.place.bucket);
         if changed_in > 0 {

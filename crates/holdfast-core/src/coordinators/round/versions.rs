@@ -1,7 +1,8 @@
-//! The versions in a proposal: conditions on the current one, new ones, removals and amendments (rules V6 to V9).
+//! Decides the writes of a round that concern versions: conditions on the current version, new versions, removals and
+//! amendments (rules V6 to V9).
 //!
-//! **Invariant**: a round decides only by records that all homes of its majority were asked about, or have shown
-//! of themselves. Where that is not so, it prepares again with a longer question.
+//! **Invariant**: a decision uses only records that every home of the majority was asked about, or has reported
+//! unasked. Otherwise the round repeats its prepare phase, and asks about the missing versions too.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -29,7 +30,7 @@ pub(super) struct DraftVersions {
     asked: VersionQuestion,
     /// What the next prepare would have to ask.
     next: VersionQuestion,
-    /// A version that the inherited receipts name was not asked for.
+    /// An inherited receipt names a version that the prepare did not ask for.
     lacks_inherited: bool,
     /// The versions whose records go into the proposal.
     proposed: BTreeSet<VersionId>,
@@ -40,7 +41,7 @@ pub(super) struct DraftVersions {
 }
 
 impl RoundWrite {
-    /// Whether the write is judged by the key's current version.
+    /// Whether the outcome of the write depends on the key's current version.
     fn depends_on_current(&self) -> bool {
         let is_conditional = self.put.becomes_current() && self.put.condition.is_some();
         is_conditional || matches!(self.put.value, PutValue::ExpiryMarker { .. })
@@ -68,8 +69,8 @@ impl DraftVersions {
         self.answers.add(held, true);
     }
 
-    /// Takes over the versions of the proposal that this one continues, and those that its receipts name. A commit
-    /// may have reached only one home, and a retry must not be told success for a version that the others lack.
+    /// Inherits the versions of the proposal that this one continues, and those that its receipts name. A commit may
+    /// have reached only one home, and a retry must not report success for a version that the other homes lack.
     pub(super) fn inherit(&mut self, step: &CoordinatorStep<'_>, proposal: &mut Proposal) {
         core::mem::take(&mut proposal.versions)
             .into_iter()
@@ -91,7 +92,7 @@ impl DraftVersions {
         self.answers.merge(copy);
     }
 
-    /// Adds a record that the round has judged by, so that later readers see what it saw (rule C3).
+    /// Proposes a record that a decision depended on if some home lacks it, so that later reads see it too (rule C3).
     fn propose_if_stale(&mut self, version: VersionId) {
         if !version.is_null() && self.answers.is_stale_somewhere(version) {
             self.proposed.insert(version);
@@ -143,7 +144,8 @@ impl DraftVersions {
         Some(dot)
     }
 
-    /// Fails a removal or an amendment whose version the homes lack, while stand-ins may have it (rule V8).
+    /// Fails a removal or an amendment if the homes lack its version and hints exist for the partition. A stand-in may
+    /// then hold the only copy, whose lock the round cannot check (rule V8).
     pub(super) fn refuse_if_only_hinted(
         &self,
         step: &CoordinatorStep<'_>,
@@ -154,7 +156,7 @@ impl DraftVersions {
         let is_missing = match &write.put.value {
             _ if write.intent == Intent::AbortUpload || step.is_planted(Planted::UnreadVersionRemoved) => false,
             PutValue::Amendment(amendment) if write.version.is_null() => null.find_request(amendment.sibling).is_none(),
-            // A hint of the locked put would win against a plain removal, too.
+            // A plain removal counts as missing, too, because a hinted locked version would supersede it.
             PutValue::Removal { .. } if !write.version.is_null() => record
                 .and_then(Record::newest)
                 .is_none_or(|held| held.dot == Dot::default()),
@@ -189,7 +191,8 @@ impl DraftVersions {
             return Err(Unmet::OtherObject);
         }
         write.check(&found.record)?;
-        // The second pass of its put could otherwise lift the version above the one that replaces it.
+        // Freezes the rank of the matched version. Otherwise the second pass of its put could raise it above the
+        // version that replaces it.
         let may_rise = |sibling: &&Sibling| sibling.dot.actor != ROUND_ACTOR && !sibling.content.revision.is_found;
         if let Some(request) = found.record.shown().filter(may_rise).map(|sibling| sibling.request)
             && let Some(content) = found.record.content_mut(request)
@@ -217,8 +220,8 @@ impl DraftVersions {
         dot
     }
 
-    /// Removes a version that the round has read, unless its lock forbids that. The removal of one that it has
-    /// not read would win against a locked put that stand-ins hold.
+    /// Removes a version unless its lock forbids that. If the round has not found the version, it writes nothing,
+    /// because its removal would supersede a locked version that only stand-ins hold.
     pub(super) fn remove(
         &mut self,
         step: &CoordinatorStep<'_>,

@@ -204,8 +204,8 @@ impl Acceptor<'_> {
                 .iter()
                 .any(|receipt| receipt.version == Some(place.version))
         };
-        // No context shows whether a version or an amendment is behind. So this home gives up its votes, and
-        // copies those of the others (rule C6).
+        // No context shows whether the repaired version or amendment is stale. So this home discards its acceptor
+        // state, and copies that of the other homes (rule C6).
         if state.as_ref().is_ok_and(names_it) {
             batch.put(Space::Registers, key.row_key(), Bytes::new());
             self.put_lost_proposal(&key, batch);
@@ -214,9 +214,9 @@ impl Acceptor<'_> {
         }
     }
 
-    /// Whether an unfinished proposal somewhere could bring back what this record has deleted, so that nothing
-    /// of it may be forgotten. For the null version that is so once the key has taken part in a round (rule C7).
-    /// Another version is only in the proposals that name it, and each home answers for its own (rule V10).
+    /// Whether an unfinished proposal could resurrect what this record has deleted, so that its tombstone must stay.
+    /// For the null version that holds once the key has taken part in a round (rule C7). Any other version can return
+    /// only through a proposal that contains it, and each home checks its own proposal (rule V10).
     pub(super) fn may_bring_back(&self, place: &Place, record: &Record) -> bool {
         if !place.version.is_null() {
             let names_it = |proposal: Proposal| proposal.copies().any(|copy| copy.record.version() == place.version);

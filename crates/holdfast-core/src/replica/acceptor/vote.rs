@@ -232,8 +232,8 @@ impl Acceptor<'_> {
         if self.disk().trust().is_condemned() {
             return Err(Refusal::Abstains);
         }
-        // Each version changes the index, and so needs a batch of its own. The acceptor state comes last, so
-        // it never tells of a commit that a power cut has left incomplete.
+        // Each version changes the index, and so needs a batch of its own. The acceptor state is written last, so it
+        // never records a commit that a power cut has left incomplete.
         for copy in &proposal.versions {
             let place = round.place.of_version(copy.record.version());
             if let Err(refusal) = self.rows.merge_copy(&place, copy, Batch::default()) {

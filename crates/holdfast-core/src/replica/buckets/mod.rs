@@ -85,8 +85,8 @@ impl Buckets<'_> {
         }
     }
 
-    /// Refuses a client's write whose settings are from before the last change of the bucket's versioning. It
-    /// could destroy the null version, or lack its retention (rule V4). Version 0 marks a repair.
+    /// Refuses a client's write whose settings predate the last change of the bucket's versioning. It could overwrite
+    /// the null version, or miss the default retention (rule V4). Repairs pass a `settings_version` of 0.
     pub(crate) fn refuse_if_versioning_changed(&self, id: BucketId, settings_version: u64) -> Result<(), Refusal> {
         if (1..self.versioning_changed_in(id)).contains(&settings_version) {
             return Err(Refusal::SettingsChanged);

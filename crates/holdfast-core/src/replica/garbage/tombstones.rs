@@ -49,7 +49,8 @@ impl Garbage<'_> {
         }
     }
 
-    /// Whether a record only says what is gone. A marker says more: it hides the version below (rule V10).
+    /// Whether a record is a tombstone that may be collected. A delete marker must stay, because it hides the version
+    /// below it (rule V10).
     pub(in crate::replica) fn is_collectable(&self, record: &Record) -> bool {
         record.is_tombstone() || self.is_planted(Planted::MarkerCollected) && record.visible().is_none()
     }

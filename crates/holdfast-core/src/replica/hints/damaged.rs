@@ -91,7 +91,7 @@ impl Hints<'_> {
                 true
             },
         );
-        // An index that cannot be corrected now names a version that the homes have, too.
+        // A failure is harmless: the stale index entry names a version that the homes have, too.
         let _ = self.rows().remove_from_index(Held::AsStandIn, place, &mut batch);
         batch.remove(Space::Hints, prefix);
         self.disk_mut().write(batch, Tick(0));

@@ -135,7 +135,7 @@ impl Rows<'_> {
                 .newest()
                 .is_some_and(|sibling| sibling.content.revision.number > 0)
         };
-        // By contexts, a later attempt at the put covers a removal that came in between, and the reverse.
+        // In a merge by contexts, a retry of the put supersedes a removal that came in between, and the reverse.
         let is_removal =
             || !own.version().is_null() && theirs.is_tombstone() && !theirs.context().includes(own.context());
         self.is_planted(Planted::AmendmentLostInMerge) && is_covered() && is_amended()
@@ -155,7 +155,7 @@ impl Rows<'_> {
         self.write_over(place, Ok(before), after, bodies, batch)
     }
 
-    /// [`Self::write_copy`] in the place of a record that may be unreadable.
+    /// Like [`Self::write_copy`], but the record that it replaces may be unreadable.
     fn write_over(
         &mut self,
         place: &Place,

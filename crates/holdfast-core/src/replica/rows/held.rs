@@ -76,7 +76,8 @@ impl Rows<'_> {
     }
 }
 
-/// The disk within a step, or the loader before it. Code that reads through this is its own load (rule Q5).
+/// Reads rows from the disk during a step, or from the loader that prefetches for that step. The same code runs against
+/// both, so it prefetches exactly the rows that it will read (rule Q5).
 pub(crate) trait RowSource {
     #[track_caller]
     fn row(&mut self, space: Space, key: Vec<u8>) -> Result<Option<Bytes>, ReadError>;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::types::place::{VERSION_TAG, after_prefix, seek_key};
 use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd};
 
-/// Bytes of rows of one shard in one answer, so that the answers of many shards fit a message.
+/// Limits the bytes of one shard's rows in an answer, so that the answers of many shards fit into one message.
 pub(super) const WALK_BYTES_MAX: usize = 256 * 1024;
 
 /// The group of a key: up to and including the first delimiter after the prefix.
@@ -52,7 +52,7 @@ impl WalkRange {
         if let Some((last, _)) = until.and_then(WalkEnd::position) {
             to = to.min(after_prefix([shard_key(last), vec![0, 0]].concat()));
         }
-        // A listing may begin behind its prefix. That gives an empty range, not a reversed one.
+        // A listing may start after the last key with its prefix. The range must then be empty, not reversed.
         let from = shard_key(cursor.from.as_str().max(&walk.prefix)).min(to.clone());
         Self { from, to }
     }

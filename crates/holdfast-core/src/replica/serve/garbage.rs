@@ -109,7 +109,7 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
     })
 }
 
-/// A part may be named by any version of its key, whichever has left it behind (rule V5).
+/// Groups parts by key, because any version of a key may reference a part that another version released (rule V5).
 fn by_key(parts: &[(Place, PartId)]) -> BTreeMap<Place, Vec<PartId>> {
     let mut by_key: BTreeMap<Place, Vec<PartId>> = BTreeMap::new();
     for (place, part) in parts {

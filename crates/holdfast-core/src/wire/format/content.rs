@@ -21,7 +21,7 @@ const ROOM_NAMES: [&str; 4] = [
     "encryption",
 ];
 
-/// Stands before the kind if a revision follows. Programs below format level 5 refuse it as a kind.
+/// Precedes the kind if a revision follows. Programs below format level 5 reject this byte as an unknown kind.
 const REVISED: u8 = 0x80;
 
 fn read_revision(from: &mut Decoder<'_>) -> Result<Revision, DecodeError> {

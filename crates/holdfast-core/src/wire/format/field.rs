@@ -244,8 +244,8 @@ impl<T: Field> Field for Box<T> {
     }
 }
 
-/// Announces a field that a later format level has added before a value, none of which begins with this byte.
-/// Without the field, the value has the bytes that earlier programs know.
+/// Marks an optional field that a later format level has inserted before a value. No such value begins with this byte.
+/// If the field is absent, the encoding is the one that earlier programs know.
 const ADDED: u8 = 0xff;
 
 pub(crate) fn write_added<T: Field>(to: &mut Encoder, added: Option<&T>) {

@@ -16,7 +16,7 @@ use crate::wire::message::VersionsHeld;
 /// The first row of a key in the index of versions (rule V3).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NewestRow {
-    /// How many versions with an id the key has, removed ones included. The row goes with the last.
+    /// How many versions with an id the key has, removed ones included. The row is erased when this reaches 0.
     pub records: u64,
     /// The highest dot that any of them has had.
     pub highest: Dot,

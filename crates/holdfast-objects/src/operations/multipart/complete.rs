@@ -180,7 +180,8 @@ impl ObjectRef<'_> {
         outcome.map_err(|error| record.write_failed(error))
     }
 
-    /// The upload has become a version of its own or the null version, by the bucket's state at that time.
+    /// Looks for the result of an earlier completion. That is a version with an id or the null version, depending on
+    /// the bucket's versioning at that time.
     async fn completed_before(self, id: UploadId, completion: &UploadCompletion) -> BackendResult<CompletedObject> {
         let etag = etag_of_parts(completion.parts.iter().map(|part| part.etag.as_str()));
         let etag = etag.ok_or(OperationError::NoSuchUpload)?;
@@ -196,7 +197,7 @@ impl ObjectRef<'_> {
             }
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
-            // The first attempt may have ended before its event.
+            // The first attempt may have failed before it queued its event.
             self.events()
                 .announce_sibling(EventName::COMPLETE, version, sibling)
                 .await?;

@@ -111,7 +111,7 @@ pub struct AgingObject<'a> {
     pub noncurrent: Option<Noncurrent>,
 }
 
-/// Where a version stands that a newer one has replaced.
+/// The age and position of a noncurrent version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Noncurrent {
     /// The date of its successor.

@@ -63,7 +63,7 @@ pub(crate) fn mistakes(root: Element) -> Vec<S3Error> {
     root.children.iter().flat_map(of_rule).collect()
 }
 
-/// What AWS refuses of `NewerNoncurrentVersions`.
+/// Returns AWS's error if the rule's `NewerNoncurrentVersions` is invalid.
 fn mistaken_count(rule: &Element) -> Option<S3Error> {
     const NAME: &str = "NewerNoncurrentVersions";
     let id = &child(rule, "ID")?.text;

@@ -27,11 +27,12 @@ fn with_history() -> (SmallCluster, [usize; 4]) {
     (cluster, roles)
 }
 
-/// Plays a story once for each row that the first home has of `k` in a space, with that row damaged.
+/// Runs `story` once for each row of key `k` in `space` on the first home. Each run gets a fresh cluster in which only
+/// that row is corrupted.
 fn with_each_row_damaged(space: Space, story: impl Fn(&mut SmallCluster, [usize; 4])) {
     let (cluster, [a, .., other]) = with_history();
     let mut keys = rows(&cluster, a, space);
-    // The node that is no home has only the rows of the registry.
+    // Excludes the rows of the registry, which are the only rows on the node that is not a home.
     keys.retain(|row| !rows(&cluster, other, space).contains(row));
     assert!(keys.len() >= 3);
     for (key, _) in keys {

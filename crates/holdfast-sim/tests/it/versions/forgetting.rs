@@ -1,4 +1,5 @@
-//! What garbage collection takes of versions, and what it must leave (rules V5, V10).
+//! Garbage collection erases removed versions, but keeps delete markers, referenced chunks, and versions that an
+//! unfinished proposal names (rules V5, V10).
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;

@@ -137,7 +137,7 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     }
     let (versions, change) = plan_versioning(&args, &rest).await?;
     if let Some(change) = change {
-        // Versions are kept before a new rule expires anything.
+        // Versioning changes first, so that a new expiry rule cannot delete objects before their versions are kept.
         changes.insert(0, BucketChange::Versioning(change));
     }
     if let Some(versions) = versions {

@@ -118,7 +118,8 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         let rest = rm.rest.client(&rm.s3)?;
         if rm.version_id.is_some() {
             let version = uri.clone().with_version(rm.version_id.clone());
-            // The removal of a mistyped id would succeed. A key that may not read goes on without this check.
+            // Removing a mistyped id would succeed, so we look it up first. An access key without read rights skips
+            // this check.
             if rest
                 .key_info(&version, None)
                 .await

@@ -10,7 +10,7 @@ use crate::commands::versions::selection::{VersionPages, counted, uri_of};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
 
-/// Requests at a time: enough to share the syncs of the disks.
+/// The number of concurrent requests, which is high enough that the nodes can batch their disk syncs.
 const PARALLEL: usize = 32;
 
 pub struct Purge {
@@ -50,7 +50,7 @@ impl Purge {
         mut on_removed: impl FnMut(&HfUri) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (rest, bypasses) = (&self.rest, self.bypasses_governance);
-        // Markers go last, and not those of a key with a locked version: its deleted object would return.
+        // Markers are removed last, and stay on a key with a locked version, because its deleted object would reappear.
         for takes_markers in [false, true] {
             let mut pages = VersionPages::new(rest, bucket, keys);
             while let Some(page) = pages.next().await.map_err(|failure| partly(failure, self.removed))? {

@@ -27,7 +27,7 @@ impl KeyTree {
                 folder: uri.key.clone(),
             };
         }
-        // A key that is limited to `reports/` may not list `reports`, but it may work on the folder.
+        // An access key that is limited to `reports/` may not list `reports`, but it may work on the folder.
         let listed = rest.versions(&uri.bucket, KeySelection::Key(&uri.key), None).await;
         let is_denied = listed.is_err_and(|failure| failure.kind == ErrorKind::Denied);
         Self {

@@ -11,7 +11,7 @@ use crate::commands::versions::selection::{KeyTree, VersionPages, counted};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::Printer;
 
-/// Requests at a time: enough to share the syncs of the disks.
+/// The number of concurrent requests, which is high enough that the nodes can batch their disk syncs.
 const PARALLEL: usize = 16;
 
 /// Bring back deleted objects of a versioned bucket

@@ -1,5 +1,5 @@
-//! The index of versions (rules V3, V5): rows that each node derives from its own records, in the same batch,
-//! and never sends. It spares gets and listings a scan over the versions of a key.
+//! The index of versions (rules V3, V5), which saves gets and listings a scan over all versions of a key. Each node
+//! derives it from its own records, updates it in the same batch as those, and never replicates it.
 //!
 //! | tag | a row for | the key goes on with | value |
 //! |---|---|---|---|
@@ -7,9 +7,8 @@
 //! | `ORDER` | each version that is not removed | its rank, inverted | its record |
 //! | `PART_NAMES` | each part that a version names | the part, the version | nothing |
 //!
-//! This file keeps the rows up to date. `show.rs` answers gets and rounds from them, `walk.rs` listings, and
-//! `rebuild.rs` derives them anew where they are damaged. The null version is not in the index, because a bucket
-//! has it before it has versioning.
+//! This file keeps the index up to date. `show.rs` reads it for gets and rounds, `walk.rs` reads it for listings, and
+//! `rebuild.rs` rebuilds it after damage. The null version is not indexed, so enabling versioning rewrites nothing.
 
 pub(crate) mod rebuild;
 pub(crate) mod show;
@@ -131,7 +130,7 @@ pub(in crate::replica) struct IndexChange<'a> {
 }
 
 impl IndexChange<'_> {
-    /// The rows that change, if all that they follow from can be read.
+    /// Computes the changes to the index. Fails if a row that they depend on is unreadable.
     fn rows(&self, source: &mut impl RowSource, before: Option<&Record>) -> Result<Batch, ReadError> {
         let Self { held, place, after, .. } = *self;
         let (space, mut batch) = (held.index(), Batch::default());
@@ -156,7 +155,7 @@ impl IndexChange<'_> {
         }
         let newest = (row.records > 0).then(|| encode_newest(&row));
         batch.changes.push((space, place.tagged_key(NEWEST), newest));
-        // Hints need no names of parts, because no garbage is collected in a partition that has any (rule G1).
+        // The parts of hints are not indexed, because no garbage is collected in a partition with hints (rule G1).
         if held == Held::AsHome && manifest_dot(before) != manifest_dot(after) {
             for part in parts_of(source, place, before, &[])? {
                 batch.remove(space, part_key(place, part));
@@ -170,7 +169,7 @@ impl IndexChange<'_> {
 }
 
 impl Rows<'_> {
-    /// Adds to a batch how the index changes with a record. The batch must change no other version of the key.
+    /// Adds the index updates for a changed record to a batch. The batch must change no other version of the key.
     pub(in crate::replica) fn index_version(
         &self,
         change: IndexChange<'_>,
@@ -189,7 +188,7 @@ impl Rows<'_> {
         Ok(())
     }
 
-    /// Adds to a batch that removes the row of a record how the index changes with it.
+    /// Adds the index updates for an erased record to the batch that erases it.
     pub(in crate::replica) fn remove_from_index(
         &self,
         held: Held,
@@ -234,7 +233,7 @@ impl Rows<'_> {
         Ok(highest)
     }
 
-    /// [`Self::highest_dot`], which also begins the repair of what it cannot read.
+    /// Like [`Self::highest_dot`], but on corruption it rebuilds the index, schedules a read repair and retries once.
     pub(crate) fn highest_dot_or_repair(&mut self, held: Held, place: &Place) -> Result<Dot, ReadError> {
         self.highest_dot(held, place).or_else(|error| {
             if error == ReadError::Corrupt {
@@ -245,7 +244,8 @@ impl Rows<'_> {
         })
     }
 
-    /// Those of these parts that a version of the key names (rule V5). A row that cannot be read names its part.
+    /// Returns those of `parts` that any version of the key references (rule V5). If the index is unreadable, a part
+    /// counts as referenced, so that it is not collected.
     pub(in crate::replica) fn named_by_versions(&self, place: &Place, parts: &[PartId]) -> Vec<PartId> {
         if self.is_planted(Planted::VersionPartsUnnamed) {
             return Vec::new();
@@ -291,8 +291,8 @@ impl Load {
         Self::scan(move |loader| load_index(loader, &place))
     }
 
-    /// What a write reads in addition to its key's rows if it must become the current version. The load of a
-    /// version with an id has that already.
+    /// Prefetches the index for a write of the null version that must become current. The load for any other version
+    /// includes the index already.
     pub(crate) fn for_current(place: &Place, becomes_current: bool) -> Self {
         if becomes_current && place.version.is_null() {
             Self::index(place)
@@ -301,7 +301,8 @@ impl Load {
         }
     }
 
-    /// What a step reads of the index that changes several versions of a key: each change may make another one the newest.
+    /// Prefetches the index rows for a step that changes several versions of a key. Each change may make the next older
+    /// version the newest.
     pub(crate) fn index_for_changes(held: Held, place: &Place, changes: usize) -> Self {
         if changes < 2 {
             return Self::NONE;

@@ -1,6 +1,6 @@
-//! Derives the index of one key anew from its records, where a row of either was damaged.
+//! Rebuilds the index of one key from its records, after damage to an index row or a record.
 //!
-//! **Weak**: this reads all versions of the key within one step. That is rare, as damage is.
+//! **Weak**: this reads all versions of the key within one step. We accept that because damage is rare.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -108,7 +108,7 @@ pub(super) fn corrections(
                         .map(|part| (part_key(&place, part), Some(Bytes::new()))),
                 );
             }
-            // Which parts the version names cannot be read, so those stay named that were.
+            // The record or its manifest is unreadable, so we keep the part references that the index already has.
             _ => {
                 let own = names.keys().filter(|key| key.ends_with(&version.0.to_be_bytes()));
                 derived.extend(own.map(|key| (key.clone(), Some(Bytes::new()))));
@@ -136,7 +136,7 @@ pub(super) fn corrections(
     Ok(Batch { changes })
 }
 
-/// Whether the rows that follow from one record of a home are there, and can be read.
+/// Whether the index rows for one record of a home exist, are readable and match the record.
 fn is_indexed(source: &mut impl RowSource, place: &Place, record: &Record) -> Result<bool, ReadError> {
     let row = read_newest(source, Held::AsHome, place)?;
     let mut fits = row.records > 0
@@ -169,7 +169,7 @@ pub(crate) fn load_for_scrub(range: KeyRange) -> Load {
 }
 
 impl Rows<'_> {
-    /// Corrects the index of a key. If damage hides its rows, the next reader fails and tries again.
+    /// Rebuilds the index of a key. If damage prevents the scan, nothing changes, and the next reader retries.
     pub(crate) fn rebuild_index(&mut self, held: Held, place: &Place) {
         if let Ok(batch) = corrections(self.io().storage(), held, place, None) {
             self.disk_mut().write_changes(batch);

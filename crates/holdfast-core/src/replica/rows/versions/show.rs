@@ -25,11 +25,11 @@ pub(crate) struct VersionsRead {
     pub(crate) held: Held,
     pub(crate) place: Place,
     pub(crate) question: VersionQuestion,
-    /// [`WantedBodies::Newest`] is that of the version that this node takes for the current one.
+    /// [`WantedBodies::Newest`] selects the body of the version that this node considers current.
     pub(crate) bodies: WantedBodies,
-    /// The digest of what the asking node holds. If it is the same here, nothing is shown.
+    /// The digest of the coordinator's own answer. If ours is the same, no records are returned.
     pub(crate) known: Option<Digest>,
-    /// A round reads the null version apart.
+    /// Whether to include the null version. A round reads it separately.
     pub(crate) shows_null: bool,
 }
 
@@ -109,8 +109,8 @@ impl VersionsRead {
 }
 
 impl Rows<'_> {
-    /// What this node holds of a key's versions. `None`: it has the digest that the read names. Damage
-    /// that it meets is repaired.
+    /// Returns what this node holds of a key's versions, or `None` if that matches the digest in `read`. A damaged
+    /// index is rebuilt, and a home schedules a read repair for a damaged record.
     pub(crate) fn show_versions(&mut self, read: &VersionsRead) -> Result<Option<VersionsHeld>, ReadError> {
         let mut shown = read.read(&mut self.io().storage());
         if shown == Err((ReadError::Corrupt, None)) {

@@ -1,5 +1,5 @@
-//! Walks one index shard of a bucket with versions (rules Q4, V3): the null versions and the index of the
-//! others, side by side.
+//! Walks one index shard of a bucket with versions (rules Q4, V3). It merges two sorted ranges: the records of null
+//! versions, and the index of all other versions.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -21,7 +21,7 @@ use crate::wire::format::versions::{decode_ranked, record_in_newest};
 use crate::wire::load::RowLoader;
 use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd, WalkKind, WalkPosition};
 
-/// Rows that are read at first after a seek. One is usually enough to show that a group is live.
+/// The size of the first batch of rows after a seek. One row is usually enough to show that a group is live.
 const ROWS_AFTER_SEEK: usize = 2;
 
 /// The most rows that one scan reads.
@@ -46,7 +46,8 @@ impl ScannedVersion {
     }
 }
 
-/// One of the two ranges of a walk. A scan cannot pause, so it reads ahead, more each time.
+/// A buffered reader of one of the walk's two ranges. A scan cannot pause, so it reads ahead in batches that double in
+/// size.
 struct Feed {
     held: Held,
     /// The tag of the index. `None`: the null versions.
@@ -103,7 +104,7 @@ impl Feed {
         Some(ScannedVersion { key: place.key, shown })
     }
 
-    /// Reads on if no row is left.
+    /// Reads the next batch of rows if the buffer is empty.
     fn fill(&mut self, source: &mut impl RowSource) -> Result<(), ReadError> {
         if !self.rows.is_empty() || self.range.from >= self.range.to {
             return Ok(());
@@ -127,7 +128,7 @@ impl Feed {
         Ok(())
     }
 
-    /// Skips the rest of a group. `beyond` is the first row key of a null version behind it.
+    /// Skips the rest of a group. `beyond` is the first key after the group, as the row key of a null version.
     fn skip_group(&mut self, group: &str, beyond: Option<Vec<u8>>) {
         while self.rows.pop_front_if(|row| row.key.starts_with(group)).is_some() {}
         let beyond = beyond.map_or_else(|| self.range.to.clone(), |key| tagged(self.tag, key));
@@ -167,7 +168,8 @@ impl<'a> VersionWalk<'a> {
         }
     }
 
-    /// The next version, or in a walk of current versions the newest one of the next key.
+    /// Merges the two ranges, and returns the next row in listing order. In a walk of current versions both ranges may
+    /// have a row for the same key, and the one with the higher rank wins.
     fn next(&mut self, source: &mut impl RowSource) -> Result<Option<ScannedVersion>, ReadError> {
         let (kind, cursor) = (self.walk.kind, self.cursor);
         self.nulls.fill(source)?;
@@ -188,9 +190,9 @@ impl<'a> VersionWalk<'a> {
         Ok(null.into_iter().chain(other).max_by_key(ScannedVersion::rank))
     }
 
-    /// Visits the escaped keys and the records of a walk of current versions without decoding them, up to a number of
-    /// rows. That is possible where there are neither null versions nor groups, which is the usual case. Returns how
-    /// many rows there were, or `None` if it is not possible.
+    /// The fast path for a walk of current versions: visits up to `rows_max` escaped keys and records without decoding
+    /// them. It applies if there are no null versions and no delimiter, which is the usual case. Returns the number of
+    /// rows, or `None` if it does not apply.
     fn skim(
         &self,
         source: &mut impl RowSource,
@@ -263,7 +265,7 @@ pub(in crate::replica::rows) fn load_walk(
     let skimmed = walker.skim(&mut loader, rows_max, &mut |_, record| {
         live += usize::from(until.is_none() && RecordSummary::in_record(record).is_ok_and(RecordSummary::is_visible));
     });
-    // The walk ends within these rows if there are no more, or if all of them are live.
+    // The skim has loaded enough if it exhausted the range or found only live rows. Otherwise we run the full walk.
     if !skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max || live == rows)) {
         let _ = walker.run(&mut loader, until);
     }
@@ -285,7 +287,7 @@ impl Rows<'_> {
         skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max))
     }
 
-    /// Walks a shard. A damaged row of the index fails the walk, and is derived anew for the next one.
+    /// Walks a shard. A damaged index row fails the walk, and is rebuilt so that a retry succeeds.
     pub(in crate::replica::rows) fn walk_versions(
         &mut self,
         walk: &ShardWalk,

@@ -122,7 +122,7 @@ impl Field for PutOutcome {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             dot: Field::read(from)?,
-            // It stands before the tag of the answer.
+            // The version is encoded before the tag of the answer, so it is not read here.
             version: VersionId::NULL,
             context: Field::read(from)?,
             etag: from.str("etag", ETAG_BYTES_MAX)?,

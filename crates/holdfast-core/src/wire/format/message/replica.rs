@@ -88,7 +88,7 @@ impl Field for Place {
         if self.version.is_null() {
             return to.str(&self.key);
         }
-        // The id stands within the key, behind a byte that makes earlier programs refuse it as text.
+        // The id is encoded inside the key field, after a byte that is invalid UTF-8, so earlier programs reject it.
         to.count(VERSION_BYTES + self.key.len());
         to.u8(VERSION_TAG);
         self.version.write(to);

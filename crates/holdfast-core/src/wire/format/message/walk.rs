@@ -10,7 +10,7 @@ use crate::wire::format::field::{Field, read_or_default, write_unless_default};
 use crate::wire::format::limit::{OBJECT_KEY_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::message::{Message, OpId, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 
-/// Reads a listing, whose tag has told its kind.
+/// Decodes a list message. The caller has derived `kind` from the message's tag.
 pub(super) fn read_list(op: OpId, kind: WalkKind, from: &mut Decoder<'_>) -> Result<Message, DecodeError> {
     Ok(Message::List {
         op,
