@@ -16,14 +16,15 @@ BODY_BYTES = 33 * 1024
 GATE_LIVES = 5
 PUTS = 'holdfast_requests_total{front_end="s3",operation="PutObject",status="200"}'
 SAMPLE_EVERY_S = 0.5
-# A collection frees all its bodies at once, so the rate over a few gates scatters by about a tenth.
+# Bodies are freed in bursts, one for each pass of about three gates. The slope needs several passes, and still scatters by a tenth.
+MEASURED_S = 70
 FREED_SHARE_MIN = 0.9
 
 
 def garbage(options: Options) -> Iterator[Figure]:
     for nodes, gate_s in ((3, 2),) if options.quick else ((3, 4), (1, 10)):
-        # Nothing is freed during the first gate, and little after it, because the first collection finds little.
-        made, freed = rates(options, nodes, gate_s, warm_up_s=2 * gate_s + 2, measured_s=30 if nodes == 1 else 6 * gate_s)
+        # The first passes are short and find little, so the backlog takes some gates to reach its steady size.
+        made, freed = rates(options, nodes, gate_s, warm_up_s=3 * gate_s, measured_s=6 * gate_s if options.quick else MEASURED_S)
         what = f"bodies freed ÷ overwritten and deleted, {nodes} node{'s' * (nodes > 1)}"
         measured = f"{freed:,.0f} and {made:,.0f} a second; {freed * gate_s:,.0f} freed for each gate of {gate_s} s"
         yield Figure(what, freed / made, measured, bar=FREED_SHARE_MIN, more_is_better=True)

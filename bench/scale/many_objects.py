@@ -2,11 +2,13 @@
 
 import os
 import signal
+import statistics
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
-from scale.figures import Figure
+from scale.figures import Figure, spread
 from scale.servers import Cluster, Options, cpu_ms, holdfast, scratch, until
 
 OBJECT_BYTES = 16
@@ -15,34 +17,47 @@ STEPS = {"get-4k": "CPU of a get", "list-1000": "CPU of a page of 1,000 keys", "
 # A node gives memory back when it has been idle for 12 s. The rest is for the last compactions.
 IDLE_S = 30
 MIB = 1 << 20
-
-# The value and the unit of each thing that is measured.
-Costs = dict[str, tuple[float, str]]
+ROUNDS, TURN_S = 5, 3
 
 
 def many_objects(options: Options) -> Iterator[Figure]:
-    loaded, first = 0, None
-    with scratch() as data:
-        for keys in options.objects:
+    with ExitStack() as directories:
+        data = {keys: directories.enter_context(scratch()) for keys in options.objects}
+        with ExitStack() as running:
             # An access log would be larger than the objects.
-            with holdfast(options, data, nodes=1, log="warn") as node:
-                load = node.run("load", keys=keys, skip_keys=loaded, small_bytes=OBJECT_BYTES)
+            nodes = {keys: running.enter_context(holdfast(options, data[keys], nodes=1, log="warn")) for keys in data}
+            for keys, node in nodes.items():
+                load = node.run("load", keys=keys, small_bytes=OBJECT_BYTES)
                 print(f"{keys:,} objects are loaded, after {load['seconds']:.0f} s", flush=True)
-                loaded, costs = keys, measure(options, node, keys)
-            first = first or costs
-            for what, (value, unit) in costs.items() if costs is not first else ():
-                measured = f"{value:#.3g} and {first[what][0]:#.3g} {unit}".replace(". ", " ")
-                yield Figure(f"{what}: {keys:,} objects ÷ {options.objects[0]:,}", value / first[what][0], measured, bar=GROWTH_MAX)
-            yield from restart(options, data, keys)
+            yield from growth(options, nodes)
+        for keys, directory in data.items():
+            yield from restart(options, directory, keys)
 
 
-def measure(options: Options, node: Cluster, keys: int) -> Costs:
+def growth(options: Options, nodes: dict[int, Cluster]) -> Iterator[Figure]:
+    """The nodes take turns, so that a drift of the machine's speed favours no size."""
     time.sleep(IDLE_S // 2 if options.quick else IDLE_S)
-    idle_mib = node.metrics()["process_resident_memory_bytes"] / MIB
-    steps = {what: node.run(step, keys=keys, small_bytes=OBJECT_BYTES, seconds=1 if options.quick else 10) for step, what in STEPS.items()}
-    peak_mib = max(step["server"]["peak_mib"] for step in steps.values())
-    memory = {"memory under load": (peak_mib, "MiB"), "idle memory": (idle_mib, "MiB")}
-    return {what: (cpu_ms(step), "ms") for what, step in steps.items()} | memory
+    yield from ratios("idle memory", "MiB", {keys: [node.metrics()["process_resident_memory_bytes"] / MIB] for keys, node in nodes.items()})
+    peak_mib = dict.fromkeys(nodes, 0.0)
+    for step, what in STEPS.items():
+        costs: dict[int, list[float]] = {keys: [] for keys in nodes}
+        for number in range(1 if options.quick else ROUNDS):
+            for keys in reversed(nodes) if number % 2 else nodes:
+                # With one seed, later rounds would find all their keys in the cache.
+                done = nodes[keys].run(step, keys=keys, small_bytes=OBJECT_BYTES, seconds=1 if options.quick else TURN_S, seed=number)
+                costs[keys].append(cpu_ms(done))
+                peak_mib[keys] = max(peak_mib[keys], done["server"]["peak_mib"])
+        yield from ratios(what, "ms", costs)
+    yield from ratios("memory under load", "MiB", {keys: [mib] for keys, mib in peak_mib.items()})
+
+
+def ratios(what: str, unit: str, rounds: dict[int, list[float]]) -> Iterator[Figure]:
+    """Each larger size against the smallest."""
+    (fewest, first), *others = rounds.items()
+    for keys, own in others:
+        each = [value / base for value, base in zip(own, first, strict=True)]
+        measured = f"{statistics.median(own):#.3g} and {statistics.median(first):#.3g} {unit}".replace(". ", " ")
+        yield Figure(f"{what}: {keys:,} objects ÷ {fewest:,}", statistics.median(each), measured + spread(each), bar=GROWTH_MAX)
 
 
 def restart(options: Options, data: Path, keys: int) -> Iterator[Figure]:

@@ -69,6 +69,8 @@ pub struct SmallObjects {
     pub buckets: u64,
     /// [`Work::Load`] and [`Work::GetOnce`] begin after this many keys.
     pub skipped: u64,
+    /// Decides which of them the other steps choose.
+    pub seed: u32,
 }
 
 /// A step ends at the first limit that it reaches.
@@ -217,7 +219,7 @@ async fn one_client(
     tally: Rc<Tally>,
     objects: Rc<TestObjects>,
 ) -> BenchClient {
-    let mut chooser = Chooser::new(number * 1_000 + work as u64 + 1);
+    let mut chooser = Chooser::new((u64::from(objects.loaded.seed) << 32) + number * 1_000 + work as u64 + 1);
     while began.elapsed() < limit.time {
         let index = tally.started.get();
         if index >= limit.operations_max {

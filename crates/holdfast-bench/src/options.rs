@@ -32,6 +32,9 @@ pub struct BenchOptions {
     /// Keys that `load` and `get-once` skip, because an earlier run has done them
     #[arg(long, default_value_t = 0)]
     pub skip_keys: u64,
+    /// Runs with the same seed request the same keys
+    #[arg(long, default_value_t = 0)]
+    pub seed: u32,
     /// Bytes of a small object, also in the steps that are named after 4 KiB
     #[arg(long, default_value_t = 4_096)]
     pub small_bytes: usize,

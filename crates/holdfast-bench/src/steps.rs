@@ -154,6 +154,7 @@ pub async fn run(options: BenchOptions) -> Result<(), RunFailure> {
         bytes: options.small_bytes,
         buckets: options.buckets,
         skipped: options.skip_keys,
+        seed: options.seed,
     }));
     let mut report = BenchReport {
         keys_loaded: options.keys,
