@@ -123,6 +123,8 @@ pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
 pub(crate) struct RowStore {
     database: Database,
     keyspaces: [Keyspace; KeyspaceId::COUNT],
+    /// Unset while a keyspace is known to be empty. Every request looks for a hint, and most nodes have none.
+    may_have_rows: [AtomicBool; KeyspaceId::COUNT],
     hot: HotRows,
     memtable_bytes_max: [u64; KeyspaceId::COUNT],
     /// A memtable has reached its size.
@@ -161,6 +163,10 @@ impl RowStore {
             keyspaces::open(directory, options).map_err(|error| OpenError::from_fjall(directory, error))?;
         Ok(Self {
             database,
+            // The estimate is an upper bound, because it also counts removed rows.
+            may_have_rows: keyspaces
+                .each_ref()
+                .map(|keyspace| (keyspace.approximate_len() > 0).into()),
             keyspaces,
             hot: HotRows::new(options.cache_bytes / 2),
             memtable_bytes_max: KeyspaceId::all_sized(options),
@@ -189,6 +195,9 @@ impl RowStore {
     }
 
     pub(crate) fn get(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        if !self.may_have_rows[id.index()].load(Ordering::Acquire) {
+            return Ok(None);
+        }
         self.note_read();
         match hot::key_of(id, key) {
             Some(hot_key) => self.hot.get_or_read(&hot_key, || self.read(id, key)),
@@ -296,6 +305,10 @@ impl RowStore {
         for (id, key, value) in changes {
             let keyspace = self.keyspace(id);
             touched[id.index()] = true;
+            let may_have_rows = &self.may_have_rows[id.index()];
+            if value.is_some() && !may_have_rows.load(Ordering::Acquire) {
+                may_have_rows.store(true, Ordering::Release);
+            }
             let hot_key = hot::key_of(id, key.as_ref());
             match &value {
                 Some(value) => {

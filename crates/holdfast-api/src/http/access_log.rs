@@ -155,7 +155,7 @@ impl Drop for AccessLogEntry {
             status = self.status.as_u16(),
             bytes_in = self.note.0.bytes_in.load(Ordering::Relaxed),
             bytes_out = self.bytes_out,
-            ms = took.as_secs_f64() * 1e3,
+            ms = took.as_micros() as f64 / 1e3,
             key = self.note.0.principal.get().map_or("-", String::as_str),
             remote = %self.remote,
             whole = self.whole,

@@ -41,12 +41,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 pub(crate) const GATEWAY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// The gateways that are connected.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct GatewaySessions {
     sessions: Mutex<BTreeMap<NodeId, Session>>,
 }
 
-#[derive(Debug)]
 struct Session {
     id: u128,
     certificate: Vec<u8>,
@@ -113,7 +112,7 @@ impl GatewaySessions {
         self.sessions.lock().values().any(|session| session.level < level)
     }
 
-    fn begin(&self, hello: &Hello, certificate: &[u8]) -> Result<Arc<PeerOutbox>, Refused> {
+    fn begin(&self, hello: &Hello, certificate: &[u8], outbox: PeerOutbox) -> Result<Arc<PeerOutbox>, Refused> {
         let mut sessions = self.sessions.lock();
         if sessions.len() >= GATEWAYS_MAX && !sessions.contains_key(&hello.node) {
             return Err(Refused(
@@ -121,10 +120,7 @@ impl GatewaySessions {
                 format!("{GATEWAYS_MAX} gateways are already connected"),
             ));
         }
-        let outbox = Arc::new(PeerOutbox::new(
-            BOUNDS.small_queue_bytes_max,
-            BOUNDS.bulk_queue_bytes_max,
-        ));
+        let outbox = Arc::new(outbox);
         outbox.open();
         let session = Session {
             id: hello.session,
@@ -189,7 +185,7 @@ pub fn welcome(
 ) -> Result<(), Refused> {
     let is_small = hello.lane == Lane::GatewaySmall;
     let outbox = if is_small {
-        shared.gateways.begin(&hello, certificate)?
+        shared.gateways.begin(&hello, certificate, shared.new_outbox(&BOUNDS))?
     } else {
         shared.gateways.join(&hello)?
     };

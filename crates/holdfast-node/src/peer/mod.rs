@@ -75,6 +75,10 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn up(&self, peer: &Hello);
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
+    /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
+    fn prepare_to_send(&self) -> bool {
+        true
+    }
     /// Members whose newest format level is lower are refused (rule V12).
     fn member_level_min(&self) -> u16 {
         1
@@ -227,6 +231,12 @@ impl Shared {
         }
     }
 
+    fn new_outbox(&self, limits: &PeerLimits) -> PeerOutbox {
+        let receiver = Arc::clone(&self.receiver);
+        PeerOutbox::new(limits.small_queue_bytes_max, limits.bulk_queue_bytes_max)
+            .with_barrier(Box::new(move || receiver.prepare_to_send()))
+    }
+
     fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         let peers = self.peers.read();
         peers.get(&id).map(|(peer, _)| peer.clone())
@@ -291,12 +301,11 @@ impl Shared {
                 }
                 continue;
             }
-            let limits = &self.config.limits;
             let peer = Arc::new(Peer {
                 id,
                 address: Mutex::new(address),
                 found_at: Mutex::new(None),
-                outbox: PeerOutbox::new(limits.small_queue_bytes_max, limits.bulk_queue_bytes_max),
+                outbox: self.new_outbox(&self.config.limits),
                 redial: Notify::new(),
             });
             let dialling = tokio::spawn(dial::keep_dialling(self.clone(), peer.clone())).abort_handle();

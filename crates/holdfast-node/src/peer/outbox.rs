@@ -83,9 +83,12 @@ pub struct PeerCounters {
     pub connects: AtomicU64,
 }
 
+/// Runs after messages were taken from a queue and before they are sent. If it returns `false`, they are dropped.
+pub type SendBarrier = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// The queues of one peer.
-#[derive(Debug)]
 pub struct PeerOutbox {
+    barrier: Option<SendBarrier>,
     queues: Mutex<Queues>,
     small_bytes_max: usize,
     bulk_bytes_max: usize,
@@ -97,6 +100,7 @@ pub struct PeerOutbox {
 impl PeerOutbox {
     pub fn new(small_bytes_max: usize, bulk_bytes_max: usize) -> Self {
         Self {
+            barrier: None,
             queues: Mutex::default(),
             small_bytes_max,
             bulk_bytes_max,
@@ -104,6 +108,21 @@ impl PeerOutbox {
             bulk_ready: Notify::new(),
             counters: PeerCounters::default(),
         }
+    }
+
+    #[must_use]
+    pub fn with_barrier(mut self, barrier: SendBarrier) -> Self {
+        self.barrier = Some(barrier);
+        self
+    }
+
+    /// Whether the messages that were just taken may be sent. Otherwise they count as dropped.
+    fn pass_barrier(&self, messages: usize) -> bool {
+        let passes = self.barrier.as_ref().is_none_or(|barrier| barrier());
+        if !passes {
+            self.dropped(messages);
+        }
+        passes
     }
 
     /// Queues a message or drops it; never waits.
@@ -202,6 +221,10 @@ impl PeerOutbox {
                     queues.small.bytes -= cost;
                     batch.extend(queues.small.messages.pop_front());
                 }
+                drop(queues);
+                if taken > 0 && !self.pass_barrier(batch.len()) {
+                    batch.clear();
+                }
                 if taken > 0 || due != DueFrames::default() {
                     return due;
                 }
@@ -223,7 +246,10 @@ impl PeerOutbox {
                     if !queues.bulk.messages.is_empty() {
                         self.bulk_ready.notify_last();
                     }
-                    return next;
+                    drop(queues);
+                    if self.pass_barrier(1) {
+                        return next;
+                    }
                 }
             }
             self.bulk_ready.notified().await;
@@ -254,6 +280,25 @@ mod tests {
         outbox.close();
         assert_eq!(outbox.push(message(1)), SendOutcome::Down);
         assert_eq!(outbox.counters.dropped_down.load(Ordering::Relaxed), 3);
+    }
+
+    #[tokio::test]
+    async fn no_message_leaves_unless_the_barrier_lets_it() {
+        let is_open = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
+        let barrier = is_open.clone();
+        let outbox = PeerOutbox::new(1 << 20, 1 << 20).with_barrier(Box::new(move || barrier.load(Ordering::Relaxed)));
+        outbox.open();
+        let mut batch = Vec::new();
+        for passes in [false, true] {
+            is_open.store(passes, Ordering::Relaxed);
+            for bytes in [1, 1, SMALL_BYTES_MAX] {
+                assert_eq!(outbox.push(message(bytes)), SendOutcome::Queued);
+            }
+            outbox.take_small(1000, &mut batch).await;
+            let bulk = futures_util::FutureExt::now_or_never(outbox.take_bulk());
+            assert_eq!((batch.len(), bulk.is_some()), (if passes { 2 } else { 0 }, passes));
+            assert_eq!(outbox.counters.dropped_down.load(Ordering::Relaxed), 3);
+        }
     }
 
     #[test]

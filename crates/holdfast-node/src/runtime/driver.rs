@@ -161,9 +161,10 @@ impl Inner {
         let step = core.take_input(self, input, rows, &mut effects);
         drop(core);
         // Rule D2 assumes that a killed process has lost nothing that others have seen. Gossip shows no rows.
+        // Messages wait in their outbox, and `prepare_to_send` writes the batches of all of them at once.
         if effects
             .iter()
-            .any(|effect| !matches!(effect, Effect::Load(..) | Effect::Datagram(..)))
+            .any(|effect| !matches!(effect, Effect::Load(..) | Effect::Datagram(..) | Effect::Send(..)))
         {
             self.engine.write_out(step.last_write);
         }
@@ -354,6 +355,14 @@ impl PeerReceiver for PeerEvents {
             node.ok_or("this node is stopping")?
                 .check_gateway(&gateway, is_idle)
                 .await
+        })
+    }
+
+    /// The kernel must have every batch that a message may depend on before that message leaves (rule D2).
+    fn prepare_to_send(&self) -> bool {
+        self.inner.upgrade().is_some_and(|inner| {
+            inner.engine.write_out(inner.engine.last_write());
+            !inner.engine.has_failed()
         })
     }
 

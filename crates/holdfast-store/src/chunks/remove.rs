@@ -23,12 +23,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::Mutex;
-use rustix::fs::FallocateFlags;
+use rustix::fs::{Advice, FallocateFlags};
 use tracing::warn;
 
 use super::append::ChunkAppender;
@@ -125,11 +126,7 @@ impl ChunkAppender {
             let Some(location) = location else { continue };
             let file = match touched.remove(&location.segment) {
                 Some(file) => file,
-                None => match OpenOptions::new()
-                    .read(true)
-                    .write(true)
-                    .open(self.files.path(location.segment))
-                {
+                None => match open_for_holes(&self.files.path(location.segment)) {
                     // The whole segment is missing, and the chunk with it.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     opened => opened?,
@@ -190,6 +187,13 @@ impl ChunkAppender {
             dying.remove(chunk);
         }
     }
+}
+
+/// Only headers are read. The kernel's read-ahead would also fetch the bodies that are about to be removed.
+fn open_for_holes(path: &Path) -> io::Result<File> {
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let _ = rustix::fs::fadvise(&file, 0, None, Advice::Random);
+    Ok(file)
 }
 
 /// Whether the record at this location still is the chunk's.

@@ -332,7 +332,6 @@ impl ProposeOp {
         }
         self.question = draft.missing_versions();
         if self.question.is_some() {
-            self.has_prepared = false;
             // The round must go on after a pause, even if it only finishes a proposal.
             self.has_prepared = false;
             return self.prepare(step);

@@ -1,4 +1,4 @@
-//! Formats the plain lines of the access log, at two thirds of the cost of `tracing_subscriber`'s formatter.
+//! Formats the plain lines of the access log, at about half the cost of `tracing_subscriber`'s formatter.
 //!
 //! That formatter takes the name, the `=` and the value of each field through its code for colours, and
 //! we would have to escape each of these pieces. Every request pays for twelve fields.
@@ -57,7 +57,37 @@ where
 /// ` name=value` for each field.
 struct Fields(String);
 
+impl Fields {
+    /// Writes a number with at least this many digits.
+    fn push_digits(&mut self, number: u64, digits_min: u32) {
+        if number >= 10 || digits_min > 1 {
+            self.push_digits(number / 10, digits_min.saturating_sub(1));
+        }
+        self.0.push(char::from(b'0' + (number % 10) as u8));
+    }
+}
+
 impl Visit for Fields {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.extend([" ", field.name(), "="]);
+        self.push_digits(value, 1);
+    }
+
+    /// Durations have three decimals, and need no search for the shortest form of a float.
+    fn record_f64(&mut self, field: &Field, value: f64) {
+        let thousandths = (value * 1e3 + 0.5) as u32;
+        if thousandths == 0 || (f64::from(thousandths) / 1e3).to_bits() != value.to_bits() {
+            return self.record_debug(field, &value);
+        }
+        self.record_u64(field, u64::from(thousandths / 1_000));
+        self.0.push('.');
+        match u64::from(thousandths % 1_000) {
+            decimals if decimals.is_multiple_of(100) => self.push_digits(decimals / 100, 1),
+            decimals if decimals.is_multiple_of(10) => self.push_digits(decimals / 10, 2),
+            decimals => self.push_digits(decimals, 3),
+        }
+    }
+
     fn record_str(&mut self, field: &Field, value: &str) {
         if value.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             self.0.extend([" ", field.name(), "=\"", value, "\""]);
@@ -88,6 +118,9 @@ mod tests {
             for text in ["GetObject", "", "-", "a \"b\\\u{9b}2J\n\u{202e}é"] {
                 tracing::info!(target: ACCESS_TARGET, text, path = %text, status = 200_u16, ms = 0.25, whole = true);
             }
+            for ms in [0.0, 0.001, 0.05, 0.1, 1.0, 12.345, 100.23, 0.1234, 5e9, -1.0] {
+                tracing::info!(target: ACCESS_TARGET, ms, bytes = ms as u64);
+            }
         };
         let subscriber = |writer| {
             let lines = tracing_subscriber::fmt().with_ansi(false).with_timer(timer);
@@ -97,7 +130,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber(to_general).finish(), log);
         tracing::subscriber::with_default(subscriber(to_own).event_format(PlainFormat::new(timer)).finish(), log);
         let [general, own] = [general, own].map(|reader| io::read_to_string(reader).expect("text"));
-        assert_eq!(own.lines().count(), 4);
+        assert_eq!(own.lines().count(), 14);
         assert_eq!(own, general);
     }
 }

@@ -35,7 +35,7 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
         LogFormat::Plain => lines
             .with_writer(output)
             .fmt_fields(EscapedFields)
-            .event_format(PlainFormat::new(SystemTime))
+            .event_format(PlainFormat::new(write_time as fn(&mut Writer<'_>) -> fmt::Result))
             .try_init(),
         LogFormat::Json => lines
             .with_writer(EscapedJson(output))
@@ -51,6 +51,11 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
         tracing::error!(%backtrace, "a bug in Holdfast, please report it: {panic}");
     }));
     Ok(())
+}
+
+/// The same text as [`SystemTime`] writes, at a fraction of its cost.
+fn write_time(line: &mut Writer<'_>) -> fmt::Result {
+    write!(line, "{:.6}", jiff::Timestamp::now())
 }
 
 /// Formats the fields of a plain line. The colours of time and level are added outside of it.
