@@ -78,6 +78,10 @@ fn number_of(world: &World, node: NodeId) -> usize {
     world.ids.iter().position(|id| *id == node).unwrap_or(0)
 }
 
+fn is_erased_removal(erased: &Record, removal: &Record) -> bool {
+    *erased == Record::default() && !removal.version().is_null() && removal.shown().is_none()
+}
+
 /// The record that all homes hold.
 pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place, homes: &[NodeId]) -> Option<Record> {
     let row_key = place.row_key();
@@ -99,6 +103,8 @@ pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place,
         let record = record.unwrap_or_default();
         match &first {
             None => first = Some((member, record)),
+            // A read repair can bring a removal back to some homes while it is erased. A later pass takes it (rule V10).
+            Some((_, known)) if is_erased_removal(known, &record) || is_erased_removal(&record, known) => {}
             Some((other, known)) if *known != record => {
                 let (ours, theirs) = (describe(&record), describe(known));
                 let what = format!("n{member} holds {ours} of {:?}, n{other} holds {theirs}", place.key);

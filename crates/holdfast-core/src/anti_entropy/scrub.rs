@@ -369,11 +369,13 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
             Stage::Fingerprints(at) => space(at).map(|space| step.fingerprints().load_for_next_segments(space)),
             Stage::Rows(at, after) => space(at).and_then(|space| {
                 let segment = step.fingerprints().segment_after(space, after.as_deref())?;
-                Some(match space {
+                let rows = match space {
                     Space::Rows => load_for_bodies(&segment),
                     Space::Uploads => load_for_closed_uploads(&segment),
                     _ => load_whole(space, &segment),
-                })
+                };
+                // All scans compare as equal. The range makes the step load again if the segment has changed meanwhile.
+                Some(rows.and(Load::range(space, &segment.from, &segment.to, 0)))
             }),
             &Stage::Chunks(partition, after) => self
                 .headers

@@ -93,6 +93,8 @@ pub(super) struct CurrentSearch {
     pub(super) question: VersionQuestion,
     /// The version that the last answers suggested as current, and that the next answers must confirm.
     candidate: Option<VersionRank>,
+    /// The most homes that have answered one question.
+    homes_max: usize,
 }
 
 impl CurrentSearch {
@@ -100,9 +102,14 @@ impl CurrentSearch {
     /// changed, and must be asked again.
     ///
     /// A confirmed candidate is accepted even if a newer version has arrived since. That write is concurrent with the
-    /// read, and on a busy key the search would otherwise never end.
+    /// read, and on a busy key the search would otherwise never end. The exception is a candidate that fewer homes
+    /// have suggested than answer now: with a stand-in in the place of a home, an older write may have been missed.
     pub(super) fn settle(&mut self, answers: &VersionAnswers) -> Option<VersionId> {
         let asked = self.question.clone();
+        let homes = answers.answers.iter().filter(|(_, by_home)| *by_home).count();
+        if homes > self.homes_max {
+            (self.homes_max, self.candidate) = (homes, None);
+        }
         let is_confirmed = |rank: &VersionRank| answers.record(rank.version).and_then(Record::rank) >= Some(*rank);
         match (
             answers.current(&asked, &mut self.question),
@@ -120,5 +127,52 @@ impl CurrentSearch {
 
     pub(super) fn candidate(&self) -> Option<VersionId> {
         self.candidate.map(|rank| rank.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::content::SiblingKind;
+    use crate::types::ids::{Dot, Tick};
+    use crate::types::record::Sibling;
+
+    /// The answer of a node that holds these versions, the newest last. A version's number is also its time.
+    fn held(numbers: &[u64]) -> VersionsHeld {
+        let copy = |number: &u64| {
+            let mut sibling = Sibling::removal(Dot::default());
+            sibling.dot.tick = Tick::from_millis(*number);
+            sibling.content.kind = SiblingKind::Value;
+            RecordCopy {
+                record: Record::of_version(VersionId((*number).into()), sibling),
+                bodies: Vec::new(),
+            }
+        };
+        VersionsHeld {
+            highest: Tick(0),
+            newest: numbers.last().map(|number| VersionId((*number).into())),
+            copies: numbers.iter().map(copy).collect(),
+        }
+    }
+
+    fn answers(of_nodes: [(&[u64], bool); 2]) -> VersionAnswers {
+        let mut answers = VersionAnswers::default();
+        for (numbers, by_home) in of_nodes {
+            answers.add(held(numbers), by_home);
+        }
+        answers
+    }
+
+    /// A get first heard a stand-in and a home that had missed version 2. It then had two homes confirm version 1,
+    /// and answered with that, although one of them showed the acknowledged version 2.
+    #[test]
+    fn a_candidate_hides_a_newer_version_only_if_as_many_homes_suggested_it() {
+        let both = answers([(&[1], true), (&[1, 2], true)]);
+        for (is_home, settled) in [(true, Some(VersionId(1))), (false, None)] {
+            let mut search = CurrentSearch::default();
+            assert_eq!(search.settle(&answers([(&[1], true), (&[], is_home)])), None);
+            assert_eq!(search.settle(&both), settled);
+            assert_eq!(search.settle(&both), Some(VersionId(2)));
+        }
     }
 }

@@ -76,9 +76,7 @@ pub trait PeerReceiver: Send + Sync + 'static {
     /// Messages to this member are dropped from now on, and recent ones may be lost.
     fn down(&self, peer: NodeId);
     /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
-    fn prepare_to_send(&self) -> bool {
-        true
-    }
+    fn prepare_to_send(&self) -> bool;
     /// Members whose newest format level is lower are refused (rule V12).
     fn member_level_min(&self) -> u16 {
         1

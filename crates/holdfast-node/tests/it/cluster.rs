@@ -80,6 +80,10 @@ pub enum Event {
 struct Recorder(mpsc::UnboundedSender<Event>);
 
 impl PeerReceiver for Recorder {
+    fn prepare_to_send(&self) -> bool {
+        true
+    }
+
     fn message(&self, from: NodeId, head: Bytes, payload: Bytes) {
         let _ = self.0.send(Event::Message(from, head, payload));
     }

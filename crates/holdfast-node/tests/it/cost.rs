@@ -37,6 +37,10 @@ struct Echo {
 }
 
 impl PeerReceiver for Echo {
+    fn prepare_to_send(&self) -> bool {
+        true
+    }
+
     fn message(&self, from: NodeId, head: Bytes, payload: Bytes) {
         let left = self.left.fetch_sub(1, Ordering::Relaxed);
         if left == 1 {

@@ -299,10 +299,12 @@ pub fn check_absent(history: &KeyHistory, span: Span) -> Verdict {
 /// Checks all versions of a key as a listing shows them, newest first. Between two pages a version may
 /// move, and then be missed or shown twice.
 pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, is_one_page: bool) -> Verdict {
+    let is_open = |write: &VersionWrite| {
+        write.may_have_happened(span.ended_us) && write.settled_us().is_none_or(|at_us| at_us >= span.begun_us)
+    };
+    // A put that is under way may still have the rank of its first pass (rule V3).
+    let is_rising = |version: &VersionWrite| version.ranks.len() > 1 && is_open(version);
     let may_move = |version: &VersionWrite| {
-        let is_open = |write: &VersionWrite| {
-            write.may_have_happened(span.ended_us) && write.settled_us().is_none_or(|at_us| at_us >= span.begun_us)
-        };
         let may_find_it = |write: &VersionWrite| write.is_round && !version.precedes(write) && is_open(write);
         if version.is_null() {
             history.0.iter().any(|write| write.is_null() && is_open(write))
@@ -317,7 +319,7 @@ pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, 
             if below.version == version.version {
                 return broken(Promise::ListingsMatch, version, "is listed twice");
             }
-            if history.is_older(version, below) {
+            if history.is_older(version, below) && !is_rising(below) {
                 return broken(
                     Promise::VersionsKept,
                     version,

@@ -203,6 +203,10 @@ pub(super) fn no_nodes() -> FoundingError {
 struct NoPeers;
 
 impl PeerReceiver for NoPeers {
+    fn prepare_to_send(&self) -> bool {
+        true
+    }
+
     fn message(&self, _: NodeId, _: Bytes, _: Bytes) {}
     fn up(&self, _: &Hello) {}
     fn down(&self, _: NodeId) {}
