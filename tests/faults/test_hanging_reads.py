@@ -157,3 +157,18 @@ def test_cached_gets_and_gossip_go_on_while_reads_hang(disk, cluster, nodes):
         get(nodes[number % NODES], f"overwritten/{number}", version=1)
     for node in range(NODES):
         assert "a member is down" not in (disk.source / f"data/node-{node}/log").read_text()
+
+
+def test_a_disk_that_hangs_only_for_large_objects_is_a_finding(disk, cluster, nodes):
+    nodes[0].create_bucket(Bucket=BUCKET)
+    nodes[0].put_object(Bucket=BUCKET, Key="large/0", Body=body("large/0"))
+    # This brings the rows into the nodes' own caches, so only the body needs the disk.
+    get(nodes[0], "large/0")
+    disk.drop_page_cache()
+    with ThreadPoolExecutor(1) as pool, disk.hanging():
+        waiting = pool.submit(patiently, get, nodes[0], "large/0")
+        until(lambda: metrics(cluster)["holdfast_store_longest_chunk_wait_seconds"] > 5)
+        until(lambda: metrics(cluster)[STALLED] == 1)
+    waiting.result()
+    until(lambda: metrics(cluster)[STALLED] == 0)
+    until(lambda: "disk reads hang" in (disk.source / "data/node-0/log").read_text())

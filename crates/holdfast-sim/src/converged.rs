@@ -78,8 +78,10 @@ fn number_of(world: &World, node: NodeId) -> usize {
     world.ids.iter().position(|id| *id == node).unwrap_or(0)
 }
 
-fn is_erased_removal(erased: &Record, removal: &Record) -> bool {
-    *erased == Record::default() && !removal.version().is_null() && removal.shown().is_none()
+/// Whether one home lacks a version of which the other holds only the removal.
+fn differ_by_removal(one: &Record, other: &Record) -> bool {
+    let is_removal = |record: &Record| !record.version().is_null() && record.shown().is_none();
+    *one == Record::default() && is_removal(other) || *other == Record::default() && is_removal(one)
 }
 
 /// The record that all homes hold.
@@ -104,7 +106,7 @@ pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place,
         match &first {
             None => first = Some((member, record)),
             // A read repair can bring a removal back to some homes while it is erased. A later pass takes it (rule V10).
-            Some((_, known)) if is_erased_removal(known, &record) || is_erased_removal(&record, known) => {}
+            Some((_, known)) if monitor.erased_versions.contains(&row_key) && differ_by_removal(known, &record) => {}
             Some((other, known)) if *known != record => {
                 let (ours, theirs) = (describe(&record), describe(known));
                 let what = format!("n{member} holds {ours} of {:?}, n{other} holds {theirs}", place.key);

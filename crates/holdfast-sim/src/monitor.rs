@@ -32,10 +32,12 @@ const VIOLATIONS_MAX: usize = 24;
 #[derive(Debug)]
 pub struct Monitor {
     pub truth: Truth,
-    /// In a run of rounds, this judges rows in place of `truth`.
+    /// A run with conditional writes checks its rows against the siblings that rounds have chosen, and not against `truth`.
     pub chosen: Option<ChosenSiblings>,
     /// In a run with versions, this checks rows in place of `truth`.
     pub versions: Option<VersionsTruth>,
+    /// The keys of the versions' rows that some home has erased.
+    pub erased_versions: BTreeSet<Vec<u8>>,
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,
     pub trace: Trace,
@@ -55,6 +57,7 @@ impl Monitor {
             truth: Truth::new(nodes),
             chosen: None,
             versions: None,
+            erased_versions: BTreeSet::new(),
             layouts: ChosenLayouts::default(),
             coverage: Coverage::default(),
             trace,
@@ -141,6 +144,9 @@ impl Monitor {
             return self.upload_written(now_us, node, change);
         }
         if let Some(truth) = &mut self.versions {
+            if change.space == Space::Rows && change.after.is_none() {
+                self.erased_versions.insert(change.key.clone());
+            }
             if let Err((promise, what)) = versions::check_row(truth, &mut self.coverage, change) {
                 self.violated(now_us, promise, format!("on n{}: {what}", node.0));
             }

@@ -71,6 +71,8 @@ pub struct Statistics {
     pub loads_from_disk: u64,
     /// Reads of rows that waited for the disk while they held the core's lock. Should stay near 0.
     pub blocking_reads: u64,
+    /// How long the oldest read of a chunk has waited for the disk.
+    pub longest_chunk_wait: std::time::Duration,
     pub cache_used_bytes: u64,
     pub cache_size_bytes: u64,
 }
@@ -233,6 +235,7 @@ impl Engine {
             write_stalls: self.shared.rows.stall_count(),
             loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
             blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
+            longest_chunk_wait: self.shared.reader.pool.longest_wait(),
             cache_used_bytes: self.shared.rows.cache_bytes().0,
             cache_size_bytes: self.shared.rows.cache_bytes().1,
         }

@@ -71,6 +71,8 @@ pub struct LoadedRows {
     /// The ids between which a partition's chunk headers were read, both inclusive. The headers only
     /// stay in the engine's caches, because chunks change without the core's batches.
     chunks: Vec<(Partition, Option<ChunkId>, Option<ChunkId>)>,
+    /// The ids after which reads of chunk headers have met an error of the disk.
+    chunks_failed_after: Vec<(Partition, Option<ChunkId>)>,
 }
 
 impl LoadedRows {
@@ -134,9 +136,22 @@ impl LoadedRows {
         ends.any(|end| end.is_none_or(|end| last.is_some_and(|last| last <= end)))
     }
 
-    /// Whether the disk has failed to read on from this key.
-    pub(crate) fn has_failed_at(&self, space: Space, key: &[u8]) -> bool {
-        self.failed_at.iter().any(|(of, at)| *of == space && at == key)
+    /// The first key in `[from, to)` from which the disk has failed to read on.
+    pub(crate) fn first_failure(&self, space: Space, from: &[u8], to: &[u8]) -> Option<&[u8]> {
+        let in_space = self.failed_at.iter().filter(|(of, _)| *of == space);
+        let keys = in_space.map(|(_, at)| at.as_slice());
+        keys.filter(|at| (from..to).contains(at)).min()
+    }
+
+    /// Whether the disk has failed to read the headers of the chunks after this id.
+    pub(crate) fn have_chunks_failed(&self, partition: Partition, after: Option<ChunkId>) -> bool {
+        self.chunks_failed_after.contains(&(partition, after))
+    }
+
+    /// Drops what was read, because it may be out of date. The errors of the disk stay.
+    pub(crate) fn keep_only_failures(&mut self) {
+        self.rows.retain(|row| row.value == Err(ReadError::Io));
+        self.ranges.clear();
     }
 
     /// The loaded range that holds a key and reaches furthest.
@@ -198,7 +213,11 @@ impl RowLoader for Recorder<'_> {
         if count_max == 0 {
             return Vec::new();
         }
-        let headers = self.disk.chunks(partition, after, count_max).unwrap_or_default();
+        let headers = self.disk.chunks(partition, after, count_max);
+        if headers == Err(ReadError::Io) {
+            self.loaded.chunks_failed_after.push((partition, after));
+        }
+        let headers = headers.unwrap_or_default();
         let last = headers
             .last()
             .filter(|_| headers.len() == count_max)

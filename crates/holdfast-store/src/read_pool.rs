@@ -11,7 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_core::types::storage::ReadError;
 use parking_lot::{Condvar, Mutex};
@@ -61,6 +61,15 @@ impl ReadPool {
         self.refusals.push(Box::new(move || job(Err(ReadError::Overloaded))));
     }
 
+    /// How long the oldest running job has taken so far. Zero if none runs.
+    pub(crate) fn longest_wait(&self) -> Duration {
+        let state = self.readers.state.lock();
+        state
+            .running
+            .first()
+            .map_or(Duration::ZERO, |(_, begun)| begun.elapsed())
+    }
+
     /// The engine has become idle: threads without a job return their memory and end.
     pub(crate) fn enter_idle(&self) {
         self.readers.dismiss();
@@ -94,6 +103,8 @@ struct State {
     jobs: VecDeque<Job>,
     /// Wakes each idle thread. The last one became idle most recently.
     idle: Vec<Arc<Condvar>>,
+    /// The threads that have a job, each with the time at which it took it. The oldest is first.
+    running: Vec<(Arc<Condvar>, Instant)>,
     /// Threads that still take jobs.
     thread_count: usize,
     handles: Vec<JoinHandle<()>>,
@@ -153,9 +164,11 @@ impl Workers {
     /// Waits for a job. `None`: this thread must end.
     fn take(&self, wake: &Arc<Condvar>) -> Option<Job> {
         let mut state = self.state.lock();
+        state.running.retain(|(running, _)| !Arc::ptr_eq(running, wake));
         let mut has_timed_out = false;
         loop {
             if let Some(job) = state.jobs.pop_front() {
+                state.running.push((Arc::clone(wake), Instant::now()));
                 return Some(job);
             }
             if has_timed_out || state.dismissed {
@@ -226,11 +239,13 @@ mod tests {
         }
         assert_eq!(reports.recv(), Ok((10, Err(ReadError::Overloaded))));
         assert_eq!(pool.readers.state.lock().thread_count, 8);
+        assert!(pool.longest_wait() > Duration::ZERO);
         disk.wait();
         let queued: Vec<_> = reports.iter().take(2).collect();
         assert!(queued.contains(&(8, Ok(()))) && queued.contains(&(9, Ok(()))));
         pool.stop();
         assert_eq!(pool.readers.state.lock().thread_count, 0);
+        assert_eq!(pool.longest_wait(), Duration::ZERO);
     }
 
     #[test]

@@ -6,36 +6,30 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::Deserialize;
+use serde::de::{self, Deserialize, Deserializer};
 
 /// A number of bytes, written with or without a unit: `4096`, `8MiB`, `2TB`.
 ///
 /// `K`, `M`, `G`, `T` and `P` are decimal, as on the label of a disk.
-#[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
-#[serde(try_from = "NumberOrText")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByteSize(pub u64);
 
 /// A text that is not a size.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ByteSizeError {
     Unreadable(String),
+    Fraction(String),
     TooLarge(String),
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum NumberOrText {
-    Number(u64),
-    Text(String),
-}
-
-impl TryFrom<NumberOrText> for ByteSize {
-    type Error = ByteSizeError;
-    fn try_from(written: NumberOrText) -> Result<Self, ByteSizeError> {
-        match written {
-            NumberOrText::Number(bytes) => Ok(Self(bytes)),
-            NumberOrText::Text(text) => text.parse(),
-        }
+impl<'de> Deserialize<'de> for ByteSize {
+    /// Whatever a file holds is parsed as text, so that it gets the same messages as a flag.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = match toml::Value::deserialize(deserializer)? {
+            toml::Value::String(text) => text,
+            other => other.to_string(),
+        };
+        text.parse().map_err(de::Error::custom)
     }
 }
 
@@ -48,6 +42,9 @@ impl FromStr for ByteSize {
         let digits = text.chars().take_while(char::is_ascii_digit).count();
         let (number, unit) = text.split_at(digits);
         let number: u64 = number.parse().map_err(|_| unreadable())?;
+        if unit.starts_with(['.', ',']) {
+            return Err(ByteSizeError::Fraction(text.to_owned()));
+        }
         let factor: u64 = match unit.trim().to_ascii_lowercase().as_str() {
             "" | "b" => 1,
             "k" | "kb" => 1_000,
@@ -71,6 +68,7 @@ impl fmt::Display for ByteSizeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreadable(text) => write!(f, "`{text}` is not a size: write for example 2TB or 512GiB"),
+            Self::Fraction(text) => write!(f, "`{text}` is not a whole number: for 1.5GiB, write 1536MiB"),
             Self::TooLarge(text) => write!(f, "`{text}` is too large: it does not fit in 64 bits"),
         }
     }
@@ -119,6 +117,21 @@ mod tests {
         for text in ["", "TB", "1.5GB", "-1", "10 furlongs", "99999999999999P"] {
             let error = text.parse::<ByteSize>().expect_err(text);
             assert!(error.to_string().contains(text.trim()), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_file_gets_the_messages_of_a_flag() {
+        let read = |value| toml::from_str::<std::collections::BTreeMap<String, ByteSize>>(&format!("size = {value}"));
+        assert_eq!(read("4096").expect("a number")["size"], ByteSize(4096));
+        assert_eq!(read("'4KiB'").expect("a text")["size"], ByteSize(4096));
+        for (value, says) in [
+            ("1.5", "not a whole number"),
+            ("-1", "not a size"),
+            ("true", "not a size"),
+        ] {
+            let error = read(value).expect_err(value);
+            assert!(error.message().contains(says), "{error}");
         }
     }
 

@@ -1,4 +1,7 @@
 //! The chunks of a range that this node and a peer should both hold, as fingerprints or as a list (rule A1).
+//!
+//! **Weak**: a step reads whole partitions, so the largest partition bounds its work if that has more than
+//! [`CHUNKS_PER_STEP`] chunks. If chunks were removed since its load, a step may read past that load.
 
 use alloc::vec::Vec;
 
@@ -12,6 +15,10 @@ use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{after_key, after_prefix};
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
+
+/// A question or an answer covers no further partition once it has this many chunks, because the step may
+/// have to read all their headers.
+pub(crate) const CHUNKS_PER_STEP: usize = 4_096;
 
 /// The partitions of a range that this node may share with `peer`, each with its part of the range and
 /// whether that is all of it.
@@ -41,7 +48,7 @@ fn partitions_in(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Vec<
 pub(crate) fn load_for_chunk_pieces(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
     let mut parts = partitions_in(step, peer, range);
     parts.retain(|(partition, _, is_whole)| !is_whole || step.chunks().known_sums(*partition).is_none());
-    load_parts(parts)
+    load_parts(parts, usize::MAX)
 }
 
 /// The sum of [`shared_chunk_pieces`], if no header must be read for it.
@@ -59,17 +66,36 @@ pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &
 
 /// What [`shared_chunks`] reads at most.
 pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
-    load_parts(partitions_in(step, peer, range))
+    load_parts(partitions_in(step, peer, range), usize::MAX)
 }
 
-fn load_parts(parts: Vec<(Partition, KeyRange, bool)>) -> Load {
-    Load::chunks(
-        parts
-            .into_iter()
-            .map(|(partition, part, _)| (partition, part))
-            .collect(),
-        usize::MAX,
-    )
+/// What [`end_of_step`] reads, and any function of this module for the range up to that end.
+pub(crate) fn load_for_step(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
+    load_parts(partitions_in(step, peer, range), CHUNKS_PER_STEP)
+}
+
+fn load_parts(parts: Vec<(Partition, KeyRange, bool)>, count_max: usize) -> Load {
+    let ranges = parts.into_iter().map(|(partition, part, _)| (partition, part));
+    Load::chunks(ranges.collect(), count_max)
+}
+
+/// Where the part of a range ends that one step may read. `None`: it may read the whole range.
+pub(crate) fn end_of_step(step: &mut ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Vec<u8>> {
+    let (mut parts, mut count) = (partitions_in(step, peer, range), 0);
+    // No cut lies behind the last partition, so its chunks need not be counted.
+    parts.pop();
+    parts.into_iter().find_map(|(partition, part, is_whole)| {
+        let sum = if is_whole {
+            let by_bucket = step.chunks_mut().sums(partition);
+            by_bucket.map(|by_bucket| together(by_bucket.iter().map(|(_, sum)| *sum)))
+        } else {
+            let by_bucket = step.chunks().read_sums(partition, Some(&part), &|_| true);
+            by_bucket.map(|by_bucket| together(by_bucket.into_values()))
+        };
+        // The load may have ended in a partition that cannot be read to its end.
+        count += sum.map_or(CHUNKS_PER_STEP as u64, |sum| sum.count);
+        (count >= CHUNKS_PER_STEP as u64).then_some(part.to)
+    })
 }
 
 /// Fingerprints of the chunks in a range that this node and `peer` should both hold: one for each

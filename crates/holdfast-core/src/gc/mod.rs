@@ -141,6 +141,13 @@ impl<'a> GcStep<'a> {
         }
     }
 
+    /// A member is connected again, so the status must stop saying that it is away.
+    pub(crate) fn member_returned(&mut self, member: NodeId) {
+        for blocked_by in [&mut self.gc.blocked_by, &mut self.gc.pass.blocked_by] {
+            blocked_by.take_if(|blocked| *blocked == (member, GcBlocker::Away));
+        }
+    }
+
     /// Returns the key at which a collection begins now, if one is due.
     fn begin_collection(&mut self) -> Option<Vec<u8>> {
         let now = self.now();

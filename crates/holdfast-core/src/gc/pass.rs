@@ -27,8 +27,8 @@ pub(super) struct Pass {
     pub(super) collections: usize,
     /// Those of them that have left the gate.
     pub(super) removing: usize,
-    /// Partitions that had hints when the pass met its first due note, each with a holder. The pass skips
-    /// them, so that it does not ask about a whole backlog that could not pass the gate anyway.
+    /// Those of this node's partitions that had hints when the pass met its first due note, each with a holder. The
+    /// pass skips them, so that it does not ask about a whole backlog that could not pass the gate anyway.
     pub(super) hinted: Option<BTreeMap<Partition, NodeId>>,
     /// The member that has last kept garbage of this pass from being collected.
     pub(super) blocked_by: Option<(NodeId, GcBlocker)>,

@@ -118,6 +118,7 @@ impl Turn<'_> {
         io.membership.gossip.peer_up(io.clock, node, io.effects);
         io.membership.chord_peer_changed(io.now, io.effects, node, false);
         AnnounceOp::spawn(self.step.replica_mut(), node);
+        self.step.anti_entropy_mut().gc_mut().member_returned(node);
         if self.step.is_up(node) {
             self.step.anti_entropy_mut().catch_up_with(node);
         }

@@ -291,6 +291,7 @@ fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
     );
 
     cluster.restart(absent);
+    assert_eq!(cluster.nodes[a].0.garbage().held, None, "it is no longer away");
     let (back_ms, mut operations_max) = (cluster.passed_ms(), 0);
     while counts(&cluster).0 > 0 {
         assert!(cluster.passed_ms() < back_ms + 3 * MINUTE_MS, "{:?}", counts(&cluster));

@@ -6,7 +6,8 @@
 //!
 //! **Invariant**: a read returns what it would if each write had gone straight to the engine. A load
 //! sees at least the batches that the engine had when it began, and all later ones are among the recent
-//! writes. If those were forgotten meanwhile, the loaded rows are dropped.
+//! writes. If those were forgotten meanwhile, the loaded rows are dropped. A read that has failed during
+//! the load fails again without the disk, because a disk may take long to fail.
 //!
 //! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine.
 //! Such a read may wait for the disk. Its blocks are nearly always cached, because the load has just read
@@ -72,11 +73,14 @@ impl BufferedStore {
     }
 
     /// Offers the rows of a load to the next step.
-    pub fn end_load(&mut self, token: LoadToken, rows: LoadedRows) {
-        let begun_at = self.loads.remove(&token);
-        if let Some(begun_at) = begun_at.filter(|begun_at| *begun_at >= self.recent.complete_after()) {
-            (self.loaded, self.loaded_with) = (rows, begun_at);
+    pub fn end_load(&mut self, token: LoadToken, mut rows: LoadedRows) {
+        let Some(begun_at) = self.loads.remove(&token) else {
+            return;
+        };
+        if begun_at < self.recent.complete_after() {
+            rows.keep_only_failures();
         }
+        (self.loaded, self.loaded_with) = (rows, begun_at);
     }
 
     /// Ends a step of the core. Returns the rows that were loaded for it, to be freed without the lock.
@@ -103,7 +107,9 @@ impl BufferedStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        if self.loaded.has_failed_at(space, from) {
+        let failure = self.loaded.first_failure(space, from, to);
+        let (end, to) = (to, failure.unwrap_or(to));
+        if from == to {
             return Err(ReadError::Io);
         }
         if self.recent.has_changed(space, from, to, self.engine.written()) {
@@ -125,7 +131,13 @@ impl BufferedStore {
                 }
                 next
             })
-        })
+        })?;
+        match failure.filter(|_| !has_stopped) {
+            None => Ok(()),
+            Some(at) if resume.as_slice() <= at => Err(ReadError::Io),
+            // The visitor has skipped the place of the failure.
+            Some(_) => self.scan(space, &resume, end, visit),
+        }
     }
 }
 
@@ -221,6 +233,9 @@ impl Storage for BufferedStore {
         after: Option<ChunkId>,
         count_max: usize,
     ) -> Result<Vec<ChunkHeader>, ReadError> {
+        if self.loaded.have_chunks_failed(partition, after) {
+            return Err(ReadError::Io);
+        }
         self.read_engine(|engine| engine.chunks(partition, after, count_max))
     }
 }

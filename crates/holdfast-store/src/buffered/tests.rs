@@ -164,6 +164,97 @@ fn reads_see_the_newest_writes_however_old_their_load_is() {
     proptest!(|(actions in prop::collection::vec(action(), 1..80))| play(&engine, actions));
 }
 
+/// A disk that fails to read chunk headers, and rows from the key `[5]` on.
+struct Failing(Engine);
+
+impl Storage for Failing {
+    fn get(&self, _: Space, _: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        Err(ReadError::Io)
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        from: &[u8],
+        _: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), ReadError> {
+        self.0.scan(space, from, &[5], visit).and(Err(ReadError::Io))
+    }
+
+    fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<ChunkHeader>, ReadError> {
+        Err(ReadError::Io)
+    }
+
+    fn damaged_row(&self, _: Space, _: &[u8], _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn write(&mut self, _: Batch) -> WriteSeq {
+        unreachable!("a load only reads")
+    }
+
+    fn last_write(&self) -> WriteSeq {
+        self.0.last_write()
+    }
+
+    fn is_full(&self) -> bool {
+        false
+    }
+
+    fn is_exhausted(&self) -> bool {
+        false
+    }
+
+    fn refuses_deletions(&self) -> bool {
+        false
+    }
+
+    fn write_chunk(&mut self, _: ChunkToken, _: ChunkHeader, _: Bytes) {}
+    fn read_chunk(&mut self, _: ChunkToken, _: Partition, _: ChunkId, _: u32, _: u32) {}
+    fn remove_chunks(&mut self, _: ChunkToken, _: Vec<(Partition, ChunkId)>) {}
+}
+
+/// A step once repeated such reads under the lock: always those of chunk headers, and those of rows if much
+/// was written during the load. The engine is sound here, so a repeated read would succeed.
+#[test]
+fn a_read_that_failed_during_the_load_is_not_repeated() {
+    let scratch = Scratch::new("failing");
+    let engine = scratch.open(Options::default());
+    let mut store = BufferedStore::new(engine.clone());
+    let write = |store: &mut BufferedStore, keys: std::ops::Range<u8>| {
+        let mut batch = Batch::default();
+        keys.for_each(|key| batch.put(Space::Rows, vec![key], vec![key; RECENT_BYTES_MAX]));
+        engine.write_out(store.write(batch));
+        store.end_step();
+    };
+    write(&mut store, 0..10);
+    for (token, written_meanwhile) in [(1, 0..0), (2, 20..24)] {
+        store.begin_load(LoadToken(token));
+        let rows = LoadedRows::read_by(&Failing(engine.clone()), |loader| {
+            loader.row(Space::Rows, vec![7]);
+            loader.scan(Space::Rows, &[0], &[10], &mut |_, _| Visit::Next);
+            loader.chunks(Partition(0), None, 1);
+        });
+        write(&mut store, written_meanwhile);
+        store.end_load(LoadToken(token), rows);
+        let scan = |after_first: Visit| {
+            let (mut keys, mut next) = (Vec::new(), Some(after_first));
+            let scanned = store.scan(Space::Rows, &[0], &[10], &mut |key, _| {
+                keys.push(key[0]);
+                next.take().unwrap_or(Visit::Next)
+            });
+            (keys, scanned)
+        };
+        assert_eq!(scan(Visit::Next), (vec![0, 1, 2, 3, 4], Err(ReadError::Io)));
+        assert_eq!(scan(Visit::Stop), (vec![0], Ok(())));
+        assert_eq!(scan(Visit::SeekTo(vec![8])), (vec![0, 8, 9], Ok(())));
+        assert_eq!(store.get(Space::Rows, &[7]), Err(ReadError::Io));
+        assert_eq!(store.chunks(Partition(0), None, 1), Err(ReadError::Io));
+        store.end_step();
+    }
+}
+
 /// Drops the files of a directory from the page cache.
 fn evict(directory: &Path) {
     for entry in std::fs::read_dir(directory).expect("a directory") {

@@ -83,8 +83,9 @@ impl DevState {
         for setting in written {
             let line = setting.split_once('=').and_then(|(key, value)| config_line(key, value));
             let line = line.ok_or_else(|| {
+                let why = why_refused(setting).unwrap_or_default();
                 Failure::usage(
-                    format!("`{setting}` is not a valid setting of a node"),
+                    format!("`{setting}` is not a valid setting of a node{why}"),
                     "write --set KEY=VALUE; docs/reference/settings.md has the keys in its column `file key`",
                 )
             })?;
@@ -113,6 +114,14 @@ fn check_size(nodes: usize, port_base: u16) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// What is wrong with a value, as the end of a sentence. `None` for an unknown key, whose error would list all keys.
+fn why_refused(setting: &str) -> Option<String> {
+    let (key, value) = setting.split_once('=')?;
+    let value = (value.parse()).unwrap_or_else(|_| toml::Value::String(value.to_owned()));
+    let error = toml::from_str::<NodeSettings>(&format!("{key} = {value}")).err()?;
+    (!error.message().starts_with("unknown field")).then(|| format!(": {}", error.message()))
 }
 
 /// A line for the configuration file, if the server would accept it. A value that is not TOML is

@@ -5,11 +5,12 @@ use std::io::Write;
 
 use holdfast_node::escape::{escape_control, escape_control_in_json};
 
+use crate::byte_size::show_bytes;
 use crate::config::{BootstrapMode, ServerConfig};
 use crate::failure::{Exit, Failure};
 use crate::runtime::client_runtime;
-use crate::server::master_key;
 use crate::server::preflight::Preflight;
+use crate::server::{client_limits, master_key};
 
 pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     std::io::stdout()
@@ -34,6 +35,8 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
 fn text(config: &ServerConfig) -> String {
     let chosen_at_start = || "chosen at the start, by what the machine allows".to_owned();
     let bytes = |bytes: u64| format!("{bytes} bytes");
+    let chosen_here = |bytes: u64| format!("{}: {} here", chosen_at_start(), show_bytes(bytes));
+    let (body_bytes, cache_bytes) = client_limits::default_memory_bytes();
     let mut lines: Vec<(&str, String)> = vec![
         ("data", config.data.display().to_string()),
         ("name", config.name.clone()),
@@ -68,11 +71,13 @@ fn text(config: &ServerConfig) -> String {
         ),
         (
             "body_memory",
-            config.body_memory_bytes.map_or_else(chosen_at_start, bytes),
+            config.body_memory_bytes.map_or_else(|| chosen_here(body_bytes), bytes),
         ),
         (
             "cache_memory",
-            config.cache_memory_bytes.map_or_else(chosen_at_start, bytes),
+            config
+                .cache_memory_bytes
+                .map_or_else(|| chosen_here(cache_bytes), bytes),
         ),
         ("shutdown_delay_s", config.shutdown_delay.as_secs().to_string()),
         (

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use tracing::{info, warn};
 
+use crate::byte_size::show_bytes;
 use crate::config::ServerConfig;
 
 /// Client connections where files and memory are plenty.
@@ -39,6 +40,8 @@ const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=2 << 30;
 const CACHE_SHARE: u64 = 128;
 /// Memory for the block cache, unless it is set.
 const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
+/// A smaller cache was probably meant in another unit.
+const CACHE_BYTES_PLAUSIBLE: u64 = 1 << 20;
 /// Assumed where the system does not say how much memory there is.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
 
@@ -75,12 +78,42 @@ struct ProcessLimits {
     memory_bytes: u64,
 }
 
+impl ProcessLimits {
+    fn of_this_process(files_max: u64) -> Self {
+        Self {
+            files_max,
+            memory_bytes: memory_bytes().unwrap_or(MEMORY_BYTES_UNKNOWN),
+        }
+    }
+}
+
+/// The memory for bodies and for the cache that this process would choose without a setting.
+pub fn default_memory_bytes() -> (u64, u64) {
+    let machine = ProcessLimits::of_this_process(0);
+    (body_bytes(machine), cache_bytes(machine))
+}
+
+/// A warning if the size of the cache looks like a slip.
+pub fn cache_warning(config: &ServerConfig) -> Option<String> {
+    implausible_cache(config.cache_memory_bytes?, ProcessLimits::of_this_process(0))
+}
+
+fn implausible_cache(cache_bytes: u64, machine: ProcessLimits) -> Option<String> {
+    let (size, memory) = (show_bytes(cache_bytes), show_bytes(machine.memory_bytes));
+    if cache_bytes > machine.memory_bytes / 2 {
+        Some(format!(
+            "--cache-memory is {size}, and this process may use {memory}: it can be killed for lack of memory. \
+             Choose less than half"
+        ))
+    } else {
+        let warning = || format!("--cache-memory is only {size}, so gets will be slow. Add a unit, as in 256MiB");
+        (cache_bytes < CACHE_BYTES_PLAUSIBLE).then(warning)
+    }
+}
+
 /// Chooses the limits and logs them.
 pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
-    let machine = ProcessLimits {
-        files_max,
-        memory_bytes: memory_bytes().unwrap_or(MEMORY_BYTES_UNKNOWN),
-    };
+    let machine = ProcessLimits::of_this_process(files_max);
     let bounds = ClientLimits {
         connections_max: connections(machine, config.connections_max, FILES_PER_MEMBER * MEMBERS_ASSUMED),
         body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine)),
@@ -89,6 +122,9 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
             table_files_max: table_files(machine) as usize,
         },
     };
+    if let Some(warning) = cache_warning(config) {
+        warn!("{warning}");
+    }
     if config
         .connections_max
         .is_some_and(|configured| configured > bounds.connections_max as u64)
@@ -217,6 +253,14 @@ mod tests {
         assert_eq!(cache_bytes(machine(0, 8 * GIB)), 64 << 20);
         assert_eq!(cache_bytes(machine(0, GIB / 2)), 8 << 20);
         assert_eq!(cache_bytes(machine(0, 1_024 * GIB)), 2 * GIB);
+    }
+
+    #[test]
+    fn a_cache_without_a_unit_or_beyond_the_memory_gets_a_warning() {
+        let warning = |cache_bytes| implausible_cache(cache_bytes, machine(0, 8 * GIB));
+        assert_eq!((warning(1 << 20), warning(4 * GIB)), (None, None));
+        assert!(warning(256).is_some_and(|text| text.contains("only 256 B")));
+        assert!(warning(100 << 40).is_some_and(|text| text.contains("100 TiB, and this process may use 8.00 GiB")));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
 use crate::failure::Failure;
-use crate::server::{admission, bootstrap, data_dir, logging, machine, ports};
+use crate::server::{admission, bootstrap, client_limits, data_dir, logging, machine, ports};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
@@ -31,6 +31,7 @@ impl Preflight {
             errors: Vec::new(),
             warnings: config.warnings.clone(),
         };
+        found.warnings.extend(client_limits::cache_warning(config));
         found.note(logging::filter(&config.log));
         found.note(machine::check_clock());
         let certificate = config

@@ -8,11 +8,13 @@ use crate::status::wording::{counted, join_names};
 
 /// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;
+/// A few large objects are a backlog, too.
+const OVERDUE_BYTES_MIN: u64 = 1 << 30;
 
 /// Brings the condition of this member up to date, before it reports it.
 pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: GarbageStats) {
     let kind = FindingKind::GarbageBacklog.name();
-    if garbage.overdue_bodies >= OVERDUE_MIN {
+    if garbage.overdue_bodies >= OVERDUE_MIN || garbage.overdue_bytes >= OVERDUE_BYTES_MIN {
         conditions.raise(kind, garbage.overdue_bodies, "");
     } else {
         conditions.clear(kind);

@@ -1,6 +1,4 @@
 //! The finding about a disk whose reads hang. Its node stays up (rule Q5), so no other finding shows it.
-//!
-//! **Weak**: only loads of rows are timed. A read of a chunk that hangs alone raises nothing.
 
 use std::time::Duration;
 
@@ -14,12 +12,17 @@ use crate::status::wording::{duration_text, join_names};
 const REPORTED_AFTER: Duration = Duration::from_secs(5);
 
 /// Brings the condition of this member up to date, before it reports it. The condition counts milliseconds.
-pub(crate) fn raise_stalled_disk(conditions: &MemberConditions, longest_load_wait: Duration) {
-    let kind = FindingKind::DiskStalled.name();
-    if longest_load_wait >= REPORTED_AFTER {
-        conditions.raise(kind, longest_load_wait.as_millis() as u64, "");
-    } else {
-        conditions.clear(kind);
+pub(crate) fn raise_stalled_disk(conditions: &MemberConditions, longest_wait: Duration) {
+    let (kind, waited_ms) = (FindingKind::DiskStalled.name(), longest_wait.as_millis() as u64);
+    if longest_wait < REPORTED_AFTER {
+        if conditions.clear(kind) {
+            tracing::info!("disk reads no longer hang");
+        }
+    } else if conditions.raise(kind, waited_ms, "") {
+        tracing::warn!(
+            waited_ms,
+            "disk reads hang, so requests depend on the other copies. Check the disk and the kernel's log"
+        );
     }
 }
 

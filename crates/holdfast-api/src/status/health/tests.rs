@@ -476,6 +476,14 @@ fn overdue_garbage_is_a_finding_until_it_is_collected() {
     report(&mut story, 2, 0);
     report(&mut story, 3, 12);
     story.says(Good, Ok, WELL);
+    let few_but_large = GarbageStats {
+        overdue_bodies: 12,
+        overdue_bytes: 12 << 30,
+        ..GarbageStats::default()
+    };
+    raise_garbage_backlog(&conditions, few_but_large);
+    story.report(3).conditions = conditions.all();
+    story.mentions(Warning, Ok, "behind on node-3: the cleanup after up to 12 deletions");
 }
 
 #[test]

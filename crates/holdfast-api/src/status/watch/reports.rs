@@ -197,8 +197,9 @@ impl WatchState {
         let own = view.members.iter().find(|member| member.id == view.node);
         let (stored_bytes, refill_bytes_per_s) = self.store_growth(view).unzip();
         let scrub = view.checked.scrub;
-        let load_wait = node.running().map(|running| running.longest_load_wait());
-        raise_stalled_disk(&self.backend.conditions, load_wait.unwrap_or_default());
+        let read_wait = (node.running())
+            .map(|running| (running.longest_load_wait()).max(running.store_statistics().longest_chunk_wait));
+        raise_stalled_disk(&self.backend.conditions, read_wait.unwrap_or_default());
         // We read the layout first, so that the completion of one change is never attributed to the next.
         let (layout, progress) = (node.layout(), node.move_progress());
         let moves = self.reports().members.moves.read(&layout, progress, Instant::now());

@@ -4,7 +4,8 @@
 use alloc::vec::Vec;
 
 use crate::bodies::compare::{
-    known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks, shared_chunk_pieces, shared_chunks,
+    end_of_step, known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks, load_for_step,
+    shared_chunk_pieces, shared_chunks,
 };
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -45,7 +46,7 @@ pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: Compar
     }
 }
 
-/// What [`shared_range`] reads.
+/// What [`shared_range`] reads. A range of chunks is read whole, because the question has bounded it.
 pub(crate) fn load_for_range(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -67,23 +68,24 @@ pub(crate) fn load_for_answer(
     range: &KeyRange,
     theirs: Fingerprint,
 ) -> Load {
-    let known = match what {
-        ComparisonSubject::Rows(space) if !step.fingerprints().knows(space, range) => return Load::NONE,
-        ComparisonSubject::Rows(space) => step.fingerprints().known_shared(peer, space, range),
-        ComparisonSubject::Chunks => known_shared_chunks(step, peer, range),
+    let ComparisonSubject::Rows(space) = what else {
+        let is_equal = known_shared_chunks(step, peer, range) == Some(theirs);
+        return if is_equal {
+            Load::NONE
+        } else {
+            load_for_step(step, peer, range)
+        };
     };
+    if !step.fingerprints().knows(space, range) {
+        return Load::NONE;
+    }
     let pieces = load_for_pieces(step, peer, what, range);
-    if known == Some(theirs) {
+    if step.fingerprints().known_shared(peer, space, range) == Some(theirs) {
         return pieces;
     }
     // A list, or the one segment that is cut into pieces.
-    pieces.and(load_for_range(
-        step,
-        peer,
-        what,
-        range,
-        ROWS_MAX.max(SEGMENT_ROWS_MAX as usize),
-    ))
+    let rows_max = ROWS_MAX.max(SEGMENT_ROWS_MAX as usize);
+    pieces.and(load_for_range(step, peer, what, range, rows_max))
 }
 
 /// The sum of [`shared_pieces`].
@@ -108,6 +110,16 @@ pub(crate) fn serve_compare(
     if !step.disk().trust().is_confirmed() {
         return Err(Refusal::NotReadYet);
     }
+    // The asker has sized the range by its own chunks, and this node may hold far more. It then answers for the
+    // beginning, and the asker repeats its question for the rest.
+    if what == ComparisonSubject::Chunks
+        && known_shared_chunks(step, peer, range) != Some(theirs)
+        && let Some(end) = end_of_step(step, peer, range)
+    {
+        let first = shared_fingerprint(step, peer, what, &KeyRange::new(range.from.clone(), end.clone()))?;
+        let rest = (range.to.clone(), Fingerprint::UNKNOWN);
+        return Ok(Comparison::Pieces(alloc::vec![(end, first), rest]));
+    }
     let pieces = shared_pieces(step, peer, what, range)?;
     let own = together(pieces.iter().map(|(_, piece)| *piece));
     if own.is_unknown() {
@@ -124,7 +136,9 @@ pub(crate) fn serve_compare(
     // If the asker lacks a good part of the rows, all pieces would differ, so the rows are
     // listed.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    if own.count <= LISTED_AT_ONCE || lacks_many {
+    // A list of chunks is never cut: for each page, both sides would read the whole rest of the range again.
+    let may_list = what != ComparisonSubject::Chunks || own.count <= ROWS_MAX as u64;
+    if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };
         return shared_range(step, peer, what, &range.from, &range.to, rows_max).map(Comparison::Rows);
     }

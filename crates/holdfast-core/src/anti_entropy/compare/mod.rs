@@ -21,7 +21,7 @@ use crate::anti_entropy::compare::answer::{
 };
 use crate::anti_entropy::compare::differences::{Task, task_for_own};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::compare::may_share_chunks;
+use crate::bodies::compare::{CHUNKS_PER_STEP, may_share_chunks};
 use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
@@ -47,10 +47,6 @@ const ATTEMPTS_MAX: u32 = 20;
 /// A range in which this node has more rows than this is split before its rows are listed, if it
 /// can be. A member that lost its disk lacks all of them.
 const LISTED_ROWS_MAX: u64 = 4_096;
-
-/// Chunks in one question, which covers whole partitions. The member may have to read all their
-/// headers.
-const CHUNKS_PER_QUESTION: u64 = 4_096;
 
 /// Chunks are compared in every tenth comparison with a member, and in the first one after an
 /// absence: that reads nearly all their headers. In between, a reader finds a missing chunk on
@@ -227,14 +223,13 @@ impl CompareOp {
         let first = self.partition;
         let (mut count, last) = (0, partitions.min(first.saturating_add(PARTITIONS_PER_QUESTION)));
         let may_share = may_share_chunks(step.replica(), self.peer);
-        let load = step.chunks().load_for_sums(
-            (first..last).map(Partition).filter(&may_share),
-            CHUNKS_PER_QUESTION as usize,
-        );
+        let load = step
+            .chunks()
+            .load_for_sums((first..last).map(Partition).filter(&may_share), CHUNKS_PER_STEP);
         if let Some(suspended) = step.await_rows(load) {
             return suspended;
         }
-        while count < CHUNKS_PER_QUESTION && self.partition < last {
+        while count < CHUNKS_PER_STEP as u64 && self.partition < last {
             if may_share(&Partition(self.partition)) {
                 count += step.chunks_mut().count(Partition(self.partition));
             }

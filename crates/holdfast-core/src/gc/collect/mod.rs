@@ -288,8 +288,11 @@ impl CollectOp {
 
     fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         let partitions: Vec<Partition> = if stage == Stage::Probe {
-            let all = 0..step.layout().partition_count();
-            all.map(|number| Partition(number as u16)).collect()
+            // Nearly all notes lie in this node's own partitions. For any other, the gate finds the hints.
+            let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
+            let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
+            all.filter(|partition| layout.homes(*partition, n_max).any(|home| home == me))
+                .collect()
         } else {
             self.gate.partitions().iter().copied().collect()
         };

@@ -58,8 +58,8 @@ pub(crate) fn load_for_notes(from: &[u8], to: &[u8]) -> Load {
 pub(crate) struct GarbageIndex {
     bodies: u64,
     bytes: u64,
-    /// The number of notes in each interval of [`INTERVAL_MS`].
-    by_interval: BTreeMap<u64, u64>,
+    /// The number of notes in each interval of [`INTERVAL_MS`], and their bytes.
+    by_interval: BTreeMap<u64, (u64, u64)>,
     /// Notes from this key on are not in the counts yet, and changes to them are left out, too.
     uncounted_from: Option<Vec<u8>>,
     freed_bodies: u64,
@@ -109,10 +109,13 @@ impl GarbageIndex {
     /// The counts. A note is overdue if its interval ended before `overdue_before_ms`.
     pub(crate) fn stats(&self, overdue_before_ms: u64) -> GarbageStats {
         let in_time = self.by_interval.range(overdue_before_ms / INTERVAL_MS..);
+        let add = |(bodies, bytes): (u64, u64), (_, of): (_, &(u64, u64))| (bodies + of.0, bytes.saturating_add(of.1));
+        let (bodies_in_time, bytes_in_time) = in_time.fold((0, 0), add);
         GarbageStats {
             bodies: self.bodies,
             bytes: self.bytes,
-            overdue_bodies: self.bodies.saturating_sub(in_time.map(|(_, count)| count).sum()),
+            overdue_bodies: self.bodies.saturating_sub(bodies_in_time),
+            overdue_bytes: self.bytes.saturating_sub(bytes_in_time),
             freed_bodies: self.freed_bodies,
             freed_bytes: self.freed_bytes,
             held: None,
@@ -127,7 +130,8 @@ impl GarbageIndex {
         if self.covers(key) {
             self.bodies += 1;
             self.bytes = self.bytes.saturating_add(body.bytes());
-            *self.by_interval.entry(body.since_ms / INTERVAL_MS).or_default() += 1;
+            let (count, bytes) = self.by_interval.entry(body.since_ms / INTERVAL_MS).or_default();
+            (*count, *bytes) = (*count + 1, bytes.saturating_add(body.bytes()));
         }
     }
 
@@ -140,7 +144,7 @@ impl GarbageIndex {
         self.bytes = self.bytes.saturating_sub(body.bytes());
         let interval = body.since_ms / INTERVAL_MS;
         match self.by_interval.get_mut(&interval) {
-            Some(count) if *count > 1 => *count -= 1,
+            Some((count, bytes)) if *count > 1 => (*count, *bytes) = (*count - 1, bytes.saturating_sub(body.bytes())),
             _ => {
                 self.by_interval.remove(&interval);
             }

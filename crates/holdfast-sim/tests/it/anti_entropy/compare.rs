@@ -2,11 +2,13 @@
 //! many keys, and damage on one disk is found and repaired from the others. The simulated clusters
 //! are too small to show the cost.
 
+use bytes::Bytes;
+use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::{BucketId, ObjectKey};
+use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
-use holdfast_core::wire::message::Message;
+use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit};
+use holdfast_core::wire::message::{Comparison, Message};
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::small_cluster::{
@@ -315,4 +317,66 @@ fn many_small_buckets_do_not_delay_the_first_comparison() {
     cluster.pass_ms(100);
     assert!(cluster.nodes[2].0.disk_health().is_read);
     assert_eq!(cluster.wrong_fingerprints(2), 0);
+}
+
+/// Writes chunks of one byte straight to a node's disk. The node must restart to see them.
+fn store_chunks(cluster: &mut SmallCluster, at: usize, parts: impl Iterator<Item = u128>) {
+    for part in parts {
+        let id = ChunkId {
+            part: PartId(part),
+            index: 0,
+        };
+        let header = ChunkHeader {
+            id,
+            partition: chunk_partition(&cluster.layout, id),
+            owner: key("large"),
+            length: 1,
+            commit_deadline_ms: u64::MAX,
+        };
+        cluster.nodes[at]
+            .1
+            .write_chunk(ChunkToken(0), header, Bytes::from_static(b"x"));
+    }
+    cluster.nodes[at].1.chunk_ops();
+}
+
+/// A member with few chunks once made another hash all chunks of up to 256 partitions in one step, and
+/// list them in pages, each of which read the rest of the range again.
+#[test]
+fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
+    const MANY: u128 = 20_000;
+    let mut cluster = SmallCluster::new(2);
+    store_chunks(&mut cluster, 0, 0..MANY);
+    store_chunks(&mut cluster, 1, MANY..MANY + 40);
+    cluster.restart(0);
+    cluster.restart(1);
+    // Only the second node compares, so it goes on lacking the first one's chunks.
+    cluster.loses = |from, _, message| {
+        if let Message::CompareReply { result: Ok(answer), .. } = message {
+            let count = match answer {
+                Comparison::Equal => 0,
+                Comparison::Rows(listed) => listed.rows.len() as u64,
+                Comparison::Pieces(pieces) => {
+                    // An unknown fingerprint has an impossibly high count.
+                    let known = pieces.iter().filter(|(_, piece)| piece.count < u64::from(u32::MAX));
+                    known.map(|(_, piece)| piece.count).sum()
+                }
+            };
+            // That is the bound of a step, and one partition.
+            assert!(count < 4_096 + 1_500, "an answer about {count} chunks");
+        }
+        from == 0 && matches!(message, Message::Compare { .. })
+    };
+    cluster.compared_bytes = 0;
+    cluster.pass_ms(10_000);
+    for part in MANY..MANY + 40 {
+        let id = ChunkId {
+            part: PartId(part),
+            index: 0,
+        };
+        let partition = chunk_partition(&cluster.layout, id);
+        assert!(cluster.nodes[0].1.has_chunk(partition, id), "part {part}");
+    }
+    // A list of all chunks would take 800 kB.
+    assert!(cluster.compared_bytes < 300_000, "{} bytes", cluster.compared_bytes);
 }

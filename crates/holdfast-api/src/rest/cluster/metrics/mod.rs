@@ -256,6 +256,11 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
         garbage.overdue_bodies,
     );
     page.single(
+        "holdfast_dead_bytes_overdue",
+        "Deleted bytes that would be freed by now if garbage collection kept up.",
+        garbage.overdue_bytes,
+    );
+    page.single(
         "holdfast_dead_bodies_freed_total",
         "Deleted bodies that have left this node's backlog.",
         garbage.freed_bodies,

@@ -37,6 +37,11 @@ pub(super) fn write(page: &mut MetricsPage, node: &RunningNode) {
         node.longest_load_wait().as_secs_f64(),
     );
     page.single(
+        "holdfast_store_longest_chunk_wait_seconds",
+        "How long the oldest read of a large object has waited for the disk. 0 if none waits.",
+        store.longest_chunk_wait.as_secs_f64(),
+    );
+    page.single(
         "holdfast_store_blocking_reads_total",
         "Reads for which the whole node waited for the disk.",
         store.blocking_reads,
