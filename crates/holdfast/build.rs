@@ -1,7 +1,7 @@
-//! Has the linker put the functions that serve small requests next to each other, in optimised builds for Linux.
+//! Passes the linker script `hot-functions.ld` to Linux release builds. It makes the hot code of small requests contiguous.
 //!
-//! Scattered over the program they occupy over twice as many pages, and each page costs a TLB miss after a
-//! context switch (decision 46). The order changes only the speed, so a linker that cannot read the script does without.
+//! That code then spans less than half as many pages, which should mean fewer TLB misses (decision 46). The script
+//! affects only speed, so it is omitted if the linker rejects it.
 
 use std::env;
 use std::fs;
@@ -12,9 +12,9 @@ const SCRIPT: &str = "hot-functions.ld";
 
 fn main() {
     println!("cargo::rerun-if-changed={SCRIPT}");
-    // `mold -run` replaces the linker in this way.
+    // `mold -run` swaps the linker through `LD_PRELOAD`, which invalidates the probe's result.
     println!("cargo::rerun-if-env-changed=LD_PRELOAD");
-    // Cargo remembers the path. That of a copy stays valid when the sources are moved.
+    // Cargo caches the link argument. A copy in `OUT_DIR` keeps its path valid if the checkout is moved.
     let script = PathBuf::from(variable("OUT_DIR")).join(SCRIPT);
     let is_wanted = variable("PROFILE") == "release" && variable("CARGO_CFG_TARGET_OS") == "linux";
     if is_wanted && fs::copy(SCRIPT, &script).is_ok() && linker_accepts(&script) {
@@ -26,7 +26,7 @@ fn variable(name: &str) -> String {
     env::var(name).unwrap_or_default()
 }
 
-/// Links an empty program with the script, by the linker and the flags of this build.
+/// Probes whether this build's linker supports the script, by linking an empty program with the same target and flags.
 fn linker_accepts(script: &Path) -> bool {
     let directory = PathBuf::from(variable("OUT_DIR"));
     let source = directory.join("empty.rs");

@@ -78,7 +78,7 @@ fn number_of(world: &World, node: NodeId) -> usize {
     world.ids.iter().position(|id| *id == node).unwrap_or(0)
 }
 
-/// Whether one home lacks a version of which the other holds only the removal.
+/// Whether one record is the tombstone of a deleted object version, and the other is absent.
 fn differ_by_removal(one: &Record, other: &Record) -> bool {
     let is_removal = |record: &Record| !record.version().is_null() && record.shown().is_none();
     *one == Record::default() && is_removal(other) || *other == Record::default() && is_removal(one)

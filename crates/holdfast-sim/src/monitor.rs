@@ -32,11 +32,11 @@ const VIOLATIONS_MAX: usize = 24;
 #[derive(Debug)]
 pub struct Monitor {
     pub truth: Truth,
-    /// A run with conditional writes checks its rows against the siblings that rounds have chosen, and not against `truth`.
+    /// The values that Paxos has decided. Simulations of conditional writes check stored rows against this instead of `truth`.
     pub chosen: Option<ChosenSiblings>,
     /// In a run with versions, this checks rows in place of `truth`.
     pub versions: Option<VersionsTruth>,
-    /// The keys of the versions' rows that some home has erased.
+    /// Row keys of object versions that at least one node has deleted from its disk.
     pub erased_versions: BTreeSet<Vec<u8>>,
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,

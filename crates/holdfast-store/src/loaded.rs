@@ -71,7 +71,7 @@ pub struct LoadedRows {
     /// The ids between which a partition's chunk headers were read, both inclusive. The headers only
     /// stay in the engine's caches, because chunks change without the core's batches.
     chunks: Vec<(Partition, Option<ChunkId>, Option<ChunkId>)>,
-    /// The ids after which reads of chunk headers have met an error of the disk.
+    /// The start positions of chunk header scans that failed with an I/O error.
     chunks_failed_after: Vec<(Partition, Option<ChunkId>)>,
 }
 
@@ -136,19 +136,19 @@ impl LoadedRows {
         ends.any(|end| end.is_none_or(|end| last.is_some_and(|last| last <= end)))
     }
 
-    /// The first key in `[from, to)` from which the disk has failed to read on.
+    /// The lowest key in `[from, to)` at which a scan of this load failed with an I/O error.
     pub(crate) fn first_failure(&self, space: Space, from: &[u8], to: &[u8]) -> Option<&[u8]> {
         let in_space = self.failed_at.iter().filter(|(of, _)| *of == space);
         let keys = in_space.map(|(_, at)| at.as_slice());
         keys.filter(|at| (from..to).contains(at)).min()
     }
 
-    /// Whether the disk has failed to read the headers of the chunks after this id.
+    /// Whether this load's scan of chunk headers from this position failed with an I/O error.
     pub(crate) fn have_chunks_failed(&self, partition: Partition, after: Option<ChunkId>) -> bool {
         self.chunks_failed_after.contains(&(partition, after))
     }
 
-    /// Drops what was read, because it may be out of date. The errors of the disk stay.
+    /// Discards the loaded rows as stale, but keeps the I/O errors so that the step does not retry those reads.
     pub(crate) fn keep_only_failures(&mut self) {
         self.rows.retain(|row| row.value == Err(ReadError::Io));
         self.ranges.clear();

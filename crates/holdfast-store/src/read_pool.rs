@@ -103,7 +103,7 @@ struct State {
     jobs: VecDeque<Job>,
     /// Wakes each idle thread. The last one became idle most recently.
     idle: Vec<Arc<Condvar>>,
-    /// The threads that have a job, each with the time at which it took it. The oldest is first.
+    /// The start time of each running job, oldest first. A thread is identified by its condition variable.
     running: Vec<(Arc<Condvar>, Instant)>,
     /// Threads that still take jobs.
     thread_count: usize,

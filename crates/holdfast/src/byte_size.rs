@@ -23,7 +23,7 @@ pub enum ByteSizeError {
 }
 
 impl<'de> Deserialize<'de> for ByteSize {
-    /// Whatever a file holds is parsed as text, so that it gets the same messages as a flag.
+    /// Converts any TOML value to a string first, so that files and flags share one parser and its error messages.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = match toml::Value::deserialize(deserializer)? {
             toml::Value::String(text) => text,

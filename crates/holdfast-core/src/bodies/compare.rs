@@ -1,7 +1,7 @@
 //! The chunks of a range that this node and a peer should both hold, as fingerprints or as a list (rule A1).
 //!
-//! **Weak**: a step reads whole partitions, so the largest partition bounds its work if that has more than
-//! [`CHUNKS_PER_STEP`] chunks. If chunks were removed since its load, a step may read past that load.
+//! **Weak**: a step reads whole partitions, so it can exceed [`CHUNKS_PER_STEP`] by one partition. If chunks were
+//! removed after its load, it may read headers that were not loaded, and wait for the disk under the lock.
 
 use alloc::vec::Vec;
 
@@ -16,8 +16,8 @@ use crate::types::place::{after_key, after_prefix};
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
-/// A question or an answer covers no further partition once it has this many chunks, because the step may
-/// have to read all their headers.
+/// Limits the chunk headers that one request or reply of a comparison covers, because they are hashed under
+/// the core's lock.
 pub(crate) const CHUNKS_PER_STEP: usize = 4_096;
 
 /// The partitions of a range that this node may share with `peer`, each with its part of the range and
@@ -64,14 +64,9 @@ pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &
     Some(sum)
 }
 
-/// What [`shared_chunks`] reads at most.
-pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
-    load_parts(partitions_in(step, peer, range), usize::MAX)
-}
-
-/// What [`end_of_step`] reads, and any function of this module for the range up to that end.
-pub(crate) fn load_for_step(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
-    load_parts(partitions_in(step, peer, range), CHUNKS_PER_STEP)
+/// Loads the chunk headers of a range, and starts no further partition once it has `count_max` of them.
+pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange, count_max: usize) -> Load {
+    load_parts(partitions_in(step, peer, range), count_max)
 }
 
 fn load_parts(parts: Vec<(Partition, KeyRange, bool)>, count_max: usize) -> Load {
@@ -79,10 +74,11 @@ fn load_parts(parts: Vec<(Partition, KeyRange, bool)>, count_max: usize) -> Load
     Load::chunks(ranges.collect(), count_max)
 }
 
-/// Where the part of a range ends that one step may read. `None`: it may read the whole range.
-pub(crate) fn end_of_step(step: &mut ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Vec<u8>> {
+/// The key at which to split a range so that its first part has about [`CHUNKS_PER_STEP`] chunks. `None`: the
+/// range needs no split.
+pub(crate) fn chunk_split_key(step: &mut ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Vec<u8>> {
     let (mut parts, mut count) = (partitions_in(step, peer, range), 0);
-    // No cut lies behind the last partition, so its chunks need not be counted.
+    // A split after the last partition would leave an empty second part.
     parts.pop();
     parts.into_iter().find_map(|(partition, part, is_whole)| {
         let sum = if is_whole {
@@ -92,7 +88,7 @@ pub(crate) fn end_of_step(step: &mut ReplicaStep<'_>, peer: NodeId, range: &KeyR
             let by_bucket = step.chunks().read_sums(partition, Some(&part), &|_| true);
             by_bucket.map(|by_bucket| together(by_bucket.into_values()))
         };
-        // The load may have ended in a partition that cannot be read to its end.
+        // Split after a partition with a read error: its count is unknown, so later ones may not be loaded.
         count += sum.map_or(CHUNKS_PER_STEP as u64, |sum| sum.count);
         (count >= CHUNKS_PER_STEP as u64).then_some(part.to)
     })

@@ -141,7 +141,7 @@ impl<'a> GcStep<'a> {
         }
     }
 
-    /// A member is connected again, so the status must stop saying that it is away.
+    /// Stops reporting a member as the blocker of garbage collection once it has reconnected.
     pub(crate) fn member_returned(&mut self, member: NodeId) {
         for blocked_by in [&mut self.gc.blocked_by, &mut self.gc.pass.blocked_by] {
             blocked_by.take_if(|blocked| *blocked == (member, GcBlocker::Away));

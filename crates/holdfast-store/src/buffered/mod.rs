@@ -6,8 +6,8 @@
 //!
 //! **Invariant**: a read returns what it would if each write had gone straight to the engine. A load
 //! sees at least the batches that the engine had when it began, and all later ones are among the recent
-//! writes. If those were forgotten meanwhile, the loaded rows are dropped. A read that has failed during
-//! the load fails again without the disk, because a disk may take long to fail.
+//! writes. If those were forgotten meanwhile, the loaded rows are dropped. An I/O error during the load is
+//! returned to the step without a retry, because a failing read can block for seconds.
 //!
 //! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine.
 //! Such a read may wait for the disk. Its blocks are nearly always cached, because the load has just read
@@ -135,7 +135,7 @@ impl BufferedStore {
         match failure.filter(|_| !has_stopped) {
             None => Ok(()),
             Some(at) if resume.as_slice() <= at => Err(ReadError::Io),
-            // The visitor has skipped the place of the failure.
+            // The visitor seeked past the unreadable key, so the scan continues from its target.
             Some(_) => self.scan(space, &resume, end, visit),
         }
     }

@@ -164,7 +164,7 @@ fn reads_see_the_newest_writes_however_old_their_load_is() {
     proptest!(|(actions in prop::collection::vec(action(), 1..80))| play(&engine, actions));
 }
 
-/// A disk that fails to read chunk headers, and rows from the key `[5]` on.
+/// Injects I/O errors: all point reads and chunk header reads fail, and row scans fail at the key `[5]`.
 struct Failing(Engine);
 
 impl Storage for Failing {

@@ -116,7 +116,8 @@ fn check_size(nodes: usize, port_base: u16) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is wrong with a value, as the end of a sentence. `None` for an unknown key, whose error would list all keys.
+/// The parser's error for a rejected `KEY=VALUE`, formatted as a suffix of our message. `None` for an unknown key,
+/// because serde's error would list every setting.
 fn why_refused(setting: &str) -> Option<String> {
     let (key, value) = setting.split_once('=')?;
     let value = (value.parse()).unwrap_or_else(|_| toml::Value::String(value.to_owned()));

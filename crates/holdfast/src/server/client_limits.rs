@@ -40,7 +40,7 @@ const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=2 << 30;
 const CACHE_SHARE: u64 = 128;
 /// Memory for the block cache, unless it is set.
 const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
-/// A smaller cache was probably meant in another unit.
+/// A `--cache-memory` below this gets a warning, because the operator has probably omitted the unit.
 const CACHE_BYTES_PLAUSIBLE: u64 = 1 << 20;
 /// Assumed where the system does not say how much memory there is.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
@@ -93,7 +93,7 @@ pub fn default_memory_bytes() -> (u64, u64) {
     (body_bytes(machine), cache_bytes(machine))
 }
 
-/// A warning if the size of the cache looks like a slip.
+/// A warning if `--cache-memory` is below 1 MiB, or above half of the available memory.
 pub fn cache_warning(config: &ServerConfig) -> Option<String> {
     implausible_cache(config.cache_memory_bytes?, ProcessLimits::of_this_process(0))
 }
@@ -122,7 +122,10 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
             table_files_max: table_files(machine) as usize,
         },
     };
-    if let Some(warning) = cache_warning(config) {
+    if let Some(warning) = config
+        .cache_memory_bytes
+        .and_then(|bytes| implausible_cache(bytes, machine))
+    {
         warn!("{warning}");
     }
     if config

@@ -8,7 +8,7 @@ use crate::status::wording::{counted, join_names};
 
 /// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;
-/// A few large objects are a backlog, too.
+/// This many overdue bytes raise the finding even if they belong to only a few large objects.
 const OVERDUE_BYTES_MIN: u64 = 1 << 30;
 
 /// Brings the condition of this member up to date, before it reports it.

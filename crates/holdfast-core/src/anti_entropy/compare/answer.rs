@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use crate::bodies::compare::{
-    end_of_step, known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks, load_for_step,
+    CHUNKS_PER_STEP, chunk_split_key, known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks,
     shared_chunk_pieces, shared_chunks,
 };
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -46,7 +46,8 @@ pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: Compar
     }
 }
 
-/// What [`shared_range`] reads. A range of chunks is read whole, because the question has bounded it.
+/// What [`shared_range`] reads. `rows_max` does not apply to chunks: their ranges are already limited
+/// by [`CHUNKS_PER_STEP`].
 pub(crate) fn load_for_range(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -56,7 +57,7 @@ pub(crate) fn load_for_range(
 ) -> Load {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints().load_for_shared_rows(peer, space, range, rows_max),
-        ComparisonSubject::Chunks => load_for_shared_chunks(step, peer, range),
+        ComparisonSubject::Chunks => load_for_shared_chunks(step, peer, range, usize::MAX),
     }
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn load_for_answer(
         return if is_equal {
             Load::NONE
         } else {
-            load_for_step(step, peer, range)
+            load_for_shared_chunks(step, peer, range, CHUNKS_PER_STEP)
         };
     };
     if !step.fingerprints().knows(space, range) {
@@ -110,11 +111,11 @@ pub(crate) fn serve_compare(
     if !step.disk().trust().is_confirmed() {
         return Err(Refusal::NotReadYet);
     }
-    // The asker has sized the range by its own chunks, and this node may hold far more. It then answers for the
-    // beginning, and the asker repeats its question for the rest.
+    // The peer chose the range by its own chunk count, and this node may hold far more. In that case the reply
+    // covers only a prefix and marks the remainder as unknown, which makes the peer request it again.
     if what == ComparisonSubject::Chunks
         && known_shared_chunks(step, peer, range) != Some(theirs)
-        && let Some(end) = end_of_step(step, peer, range)
+        && let Some(end) = chunk_split_key(step, peer, range)
     {
         let first = shared_fingerprint(step, peer, what, &KeyRange::new(range.from.clone(), end.clone()))?;
         let rest = (range.to.clone(), Fingerprint::UNKNOWN);
@@ -136,7 +137,7 @@ pub(crate) fn serve_compare(
     // If the asker lacks a good part of the rows, all pieces would differ, so the rows are
     // listed.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // A list of chunks is never cut: for each page, both sides would read the whole rest of the range again.
+    // Chunk lists are not paginated, because both nodes would rehash the remaining range for every page.
     let may_list = what != ComparisonSubject::Chunks || own.count <= ROWS_MAX as u64;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };

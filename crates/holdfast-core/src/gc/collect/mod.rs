@@ -288,11 +288,10 @@ impl CollectOp {
 
     fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         let partitions: Vec<Partition> = if stage == Stage::Probe {
-            // Nearly all notes lie in this node's own partitions. For any other, the gate finds the hints.
+            // The probe only saves work, so it covers just this node's partitions. The gate checks all that matter.
             let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
             let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
-            all.filter(|partition| layout.homes(*partition, n_max).any(|home| home == me))
-                .collect()
+            all.filter(|partition| layout.is_home(me, *partition, n_max)).collect()
         } else {
             self.gate.partitions().iter().copied().collect()
         };

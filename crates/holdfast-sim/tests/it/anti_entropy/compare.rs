@@ -357,12 +357,12 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
                 Comparison::Equal => 0,
                 Comparison::Rows(listed) => listed.rows.len() as u64,
                 Comparison::Pieces(pieces) => {
-                    // An unknown fingerprint has an impossibly high count.
-                    let known = pieces.iter().filter(|(_, piece)| piece.count < u64::from(u32::MAX));
+                    // The count `u64::MAX` marks the remainder of the range, which the node has not read.
+                    let known = pieces.iter().filter(|(_, piece)| piece.count != u64::MAX);
                     known.map(|(_, piece)| piece.count).sum()
                 }
             };
-            // That is the bound of a step, and one partition.
+            // A reply may exceed `CHUNKS_PER_STEP` by one partition, which has about 1,250 chunks here.
             assert!(count < 4_096 + 1_500, "an answer about {count} chunks");
         }
         from == 0 && matches!(message, Message::Compare { .. })
