@@ -72,7 +72,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "garbage collection is behind, so deleted and overwritten objects keep their space"
-          do: "keep all nodes up, with right clocks; if `holdfast_dead_bodies_overdue` still grows, delete more slowly or use faster disks"
+          do: "keep all nodes up, with right clocks; if `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or use faster disks"
       - alert: HoldfastUnsafe
         expr: holdfast_unsafe_no_sync == 1
         labels: { severity: critical }

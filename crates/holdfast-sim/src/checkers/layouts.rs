@@ -113,7 +113,8 @@ fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
         .map(|bucket| bucket.settings.copies())
 }
 
-/// The N of a bucket. The leftovers of a deleted bucket whose name was reused have the default N.
+/// The N of a bucket, which may have been deleted. If a new bucket has taken its name, the registry no longer has
+/// its settings, and its remaining rows are placed with the default N.
 pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
     let known = registry.bucket_by_id(bucket).map(|bucket| bucket.settings.copies());
     known.or_else(|| {

@@ -251,7 +251,8 @@ impl FindingKind {
             Self::DiskLow => "enlarge the disk, or delete objects",
             Self::GarbageBacklog => {
                 "keep all nodes up, with right clocks, and let a change of the members finish; if \
-                 `holdfast_dead_bodies_overdue` still grows, delete more slowly or use faster disks"
+                 `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \
+                 use faster disks"
             }
             Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the node",
             Self::VersionsDiffer => {
