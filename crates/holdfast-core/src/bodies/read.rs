@@ -78,9 +78,12 @@ impl ReadChunkOp {
 
     fn candidates(step: &ReplicaStep<'_>, partition: Partition) -> Vec<NodeId> {
         let mut candidates: Vec<NodeId> = sources(step.layout(), partition).collect();
-        // The sort is stable: this node's own disk comes first, then the preference list, with
-        // unresponsive nodes at its end.
-        candidates.sort_by_key(|node| (*node != step.me(), step.is_unresponsive(*node)));
+        // While a read hangs on this disk, other nodes are asked first.
+        // Otherwise each range of a body would wait for the disk again.
+        let is_disk_slow = step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
+        let is_slow = |node: NodeId| step.is_unresponsive(node) || node == step.me() && is_disk_slow;
+        // The sort is stable, so the other nodes keep the order of the preference list.
+        candidates.sort_by_key(|node| (is_slow(*node), *node != step.me()));
         candidates.reverse();
         candidates
     }

@@ -121,7 +121,7 @@ pub(crate) struct SmallCluster {
     configure: fn(&mut NodeConfig),
     /// The node whose disk syncs nothing.
     stalled: Option<usize>,
-    /// The node whose disk answers no load of rows, and the loads that wait.
+    /// The node whose disk answers no read of rows or chunks, and the reads that wait.
     hanging: Option<(usize, Vec<Input>)>,
     /// Whether a message from one node to another is lost.
     pub(crate) loses: fn(usize, usize, &Message) -> bool,
@@ -435,12 +435,12 @@ impl SmallCluster {
         config
     }
 
-    /// From now on a node's loads of rows wait.
+    /// From now on a node's reads of rows and chunks wait.
     pub(crate) fn hang_reads(&mut self, at: usize) {
         self.hanging = Some((at, Vec::new()));
     }
 
-    /// Ends the loads that wait, the last one first.
+    /// Ends the reads that wait, the last one first.
     pub(crate) fn release_reads(&mut self) {
         let (at, waiting) = self.hanging.take().expect("reads hang");
         waiting.into_iter().rev().for_each(|loaded| self.feed(at, loaded));
@@ -458,7 +458,14 @@ impl SmallCluster {
             let mut effects = Vec::new();
             node.handle(now, input, store, &mut effects);
             if self.stalled != Some(at) {
-                inputs.extend(store.take_events().into_iter().map(|event| (at, reported(event))));
+                for event in store.take_events() {
+                    match (&mut self.hanging, &event) {
+                        (Some((node, waiting)), StoreEvent::ChunkRead(..)) if *node == at => {
+                            waiting.push(reported(event))
+                        }
+                        _ => inputs.push_back((at, reported(event))),
+                    }
+                }
             }
             for effect in effects {
                 let (to, carried) = match effect {

@@ -34,8 +34,8 @@ pub(crate) enum ChunkWaiter {
 pub(crate) struct ChunkWork {
     last_token: u64,
     waiting: BTreeMap<ChunkToken, ChunkWaiter>,
-    /// The chunk that is read under each token.
-    reads: BTreeMap<ChunkToken, (Partition, ChunkId)>,
+    /// The chunk that is read under each token, and when that began, in monotonic microseconds.
+    reads: BTreeMap<ChunkToken, ((Partition, ChunkId), u64)>,
     /// The chunks that change under each token.
     changes: BTreeMap<ChunkToken, Vec<(Partition, ChunkId)>>,
     /// The writes whose sender believes this node to be a home.
@@ -93,7 +93,8 @@ impl Chunks<'_> {
     /// Reads a range of a chunk on this disk. A chunk that turns out to be damaged is repaired.
     pub(crate) fn read(&mut self, waiter: ChunkWaiter, partition: Partition, id: ChunkId, from: u32, length: u32) {
         let token = self.state.token(waiter);
-        self.state.reads.insert(token, (partition, id));
+        let begun_us = self.now().mono_us;
+        self.state.reads.insert(token, ((partition, id), begun_us));
         self.io_mut().storage.read_chunk(token, partition, id, from, length);
     }
 
@@ -104,7 +105,13 @@ impl Chunks<'_> {
 
     /// Returns which chunk was read, once the disk has answered.
     pub(crate) fn take_read(&mut self, token: ChunkToken) -> Option<(Partition, ChunkId)> {
-        self.state.reads.remove(&token)
+        self.state.reads.remove(&token).map(|(chunk, _)| chunk)
+    }
+
+    /// How long the oldest read of a chunk has waited for this disk, in microseconds.
+    pub(crate) fn longest_read_wait_us(&self) -> u64 {
+        let oldest = self.state.reads.first_key_value();
+        oldest.map_or(0, |(_, (_, begun_us))| self.now().mono_us.saturating_sub(*begun_us))
     }
 
     /// Ends the write or removal with this token, whether it succeeded or not. Returns the partition and

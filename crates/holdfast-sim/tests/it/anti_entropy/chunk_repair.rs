@@ -158,3 +158,26 @@ fn a_repair_is_retried_soon_if_a_member_was_away() {
         },
     );
 }
+
+/// A get of 24 MiB through a node whose disk hung took 4 s, because every few ranges waited for that disk again.
+#[test]
+fn only_the_first_read_waits_for_a_hanging_disk() {
+    let mut three = with_a_chunk();
+    let read = |three: &mut Three| {
+        let (began_ms, asked_before) = (three.0.passed_ms(), three.0.chunk_questions);
+        let range = ReadChunk {
+            settings: settings(2),
+            id: chunk(),
+            from: 5,
+            length: 3,
+        };
+        let answer = three.0.ask(0, Request::ReadChunk(range));
+        assert_eq!(answer, Answer::ChunkRead(Bytes::from_static(&BODY[5..8])));
+        (three.0.passed_ms() - began_ms, three.0.chunk_questions - asked_before)
+    };
+    three.0.hang_reads(0);
+    assert_eq!(read(&mut three), (400, 1));
+    assert_eq!(read(&mut three), (0, 1));
+    three.0.release_reads();
+    assert_eq!(read(&mut three), (0, 0), "the own disk is used again");
+}
