@@ -21,7 +21,6 @@ pub use md5::Md5;
 #[cfg(feature = "fast-md5")]
 pub use md5_many::Md5;
 pub use sha2::Digest;
-use sha2::Sha256;
 
 #[cfg(target_arch = "x86_64")]
 use x86_64::detect;
@@ -48,11 +47,33 @@ const INITIAL: State = State {
     ],
 };
 
+/// The SHA-256 of a body in progress. It comes from ring, because on x86-64 without SHA instructions
+/// `sha2` falls back to portable code, and ring to AVX or SSSE3.
+pub struct BodySha256(ring::digest::Context);
+
+impl Default for BodySha256 {
+    fn default() -> Self {
+        Self(ring::digest::Context::new(&ring::digest::SHA256))
+    }
+}
+
+impl BodySha256 {
+    pub fn update(&mut self, piece: &[u8]) {
+        self.0.update(piece);
+    }
+
+    #[must_use]
+    pub fn finish(self) -> [u8; 32] {
+        let digest = self.0.finish();
+        std::array::from_fn(|at| digest.as_ref()[at])
+    }
+}
+
 /// The MD5 digest of a body in progress, and its SHA-256 if that is wanted.
 pub struct BodyHasher(Method);
 
 enum Method {
-    Separate(Md5, Option<Sha256>),
+    Separate(Md5, Option<BodySha256>),
     Stitched(Stitched),
 }
 
@@ -66,7 +87,7 @@ impl BodyHasher {
                 tail: [0; BLOCK_BYTES],
                 bytes: 0,
             }),
-            None => Method::Separate(Md5::new(), with_sha256.then(Sha256::new)),
+            None => Method::Separate(Md5::new(), with_sha256.then(BodySha256::default)),
         })
     }
 
@@ -86,7 +107,7 @@ impl BodyHasher {
     #[must_use]
     pub fn finish(self) -> ([u8; 16], Option<[u8; 32]>) {
         match self.0 {
-            Method::Separate(md5, sha256) => (md5.finalize().into(), sha256.map(|sha256| sha256.finalize().into())),
+            Method::Separate(md5, sha256) => (md5.finalize().into(), sha256.map(BodySha256::finish)),
             Method::Stitched(both) => {
                 // The two paddings differ in the byte order of the length.
                 let md5 = both.padded(u64::to_le_bytes).md5.map(u32::to_le_bytes);
@@ -141,6 +162,8 @@ impl Stitched {
 
 #[cfg(test)]
 mod tests {
+    use sha2::Sha256;
+
     use super::*;
 
     /// The stitched code is ours and the MD5 library is young, so both are compared with others.
@@ -151,7 +174,7 @@ mod tests {
             let body = &body[body.len() - length..];
             let (md5, sha256) = (md5::Md5::digest(body).into(), Some(Sha256::digest(body).into()));
             for step in [1, 63, 64, 65, 1_000, usize::MAX] {
-                let portable = BodyHasher(Method::Separate(Md5::new(), Some(Sha256::new())));
+                let portable = BodyHasher(Method::Separate(Md5::new(), Some(BodySha256::default())));
                 for (mut hasher, sha256) in [
                     (BodyHasher::new(true), sha256),
                     (portable, sha256),

@@ -5,14 +5,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use holdfast_digest::BodySha256;
 use http_body::{Body, Frame, SizeHint};
-use sha2::{Digest, Sha256};
 
 use crate::http::{BodyError, RequestBody};
 
 pub(super) struct VerifiedBody {
     inner: RequestBody,
-    hasher: Option<Sha256>,
+    hasher: Option<BodySha256>,
     expected: [u8; 32],
 }
 
@@ -29,14 +29,14 @@ impl VerifiedBody {
     pub(super) fn new(inner: RequestBody, expected: [u8; 32]) -> Self {
         Self {
             inner,
-            hasher: Some(Sha256::new()),
+            hasher: Some(BodySha256::default()),
             expected,
         }
     }
 
     fn ends_well(&mut self) -> bool {
         match self.hasher.take() {
-            Some(hasher) => hasher.finalize().as_slice() == self.expected,
+            Some(hasher) => hasher.finish() == self.expected,
             None => true,
         }
     }

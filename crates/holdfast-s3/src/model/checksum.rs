@@ -209,7 +209,7 @@ pub struct ChecksumHasher(Algorithm, State);
 enum State {
     Crc(crc_fast::Digest),
     Sha1(sha1::Sha1),
-    Sha256(sha2::Sha256),
+    Sha256(holdfast_digest::BodySha256),
     Sha512(sha2::Sha512),
     Md5(holdfast_digest::Md5),
     Xxh64(Xxh64),
@@ -225,7 +225,7 @@ impl ChecksumHasher {
             Algorithm::Crc32c => crc(CrcAlgorithm::Crc32Iscsi),
             Algorithm::Crc64Nvme => crc(CrcAlgorithm::Crc64Nvme),
             Algorithm::Sha1 => State::Sha1(Digest::new()),
-            Algorithm::Sha256 => State::Sha256(Digest::new()),
+            Algorithm::Sha256 => State::Sha256(holdfast_digest::BodySha256::default()),
             Algorithm::Sha512 => State::Sha512(Digest::new()),
             Algorithm::Md5 => State::Md5(Digest::new()),
             Algorithm::XxHash64 => State::Xxh64(Xxh64::new(0)),
@@ -252,7 +252,7 @@ impl ChecksumHasher {
         let value = match self.1 {
             State::Crc(state) => algorithm.crc_value(state.finalize()),
             State::Sha1(state) => base64(&state.finalize()),
-            State::Sha256(state) => base64(&state.finalize()),
+            State::Sha256(state) => base64(&state.finish()),
             State::Sha512(state) => base64(&state.finalize()),
             State::Md5(state) => base64(&state.finalize()),
             State::Xxh64(state) => base64(&state.digest().to_be_bytes()),

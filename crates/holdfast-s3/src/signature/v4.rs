@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use hmac::Mac;
+use holdfast_digest::BodySha256;
 use http::header::{AUTHORIZATION, DATE};
 use http::request::Parts;
 use sha2::{Digest, Sha256};
@@ -320,7 +321,7 @@ impl SignedHead {
             scope: self.scope.clone(),
             key,
             previous: provided.to_owned(),
-            hasher: Sha256::new(),
+            hasher: BodySha256::default(),
         };
         Ok(SignedPayload::Chunked {
             signatures: is_signed.then(|| Box::new(signatures)),
@@ -343,7 +344,7 @@ pub struct ChunkSignatures {
     scope: Scope,
     key: SigningKey,
     previous: String,
-    hasher: Sha256,
+    hasher: BodySha256,
 }
 
 impl ChunkSignatures {
@@ -352,7 +353,8 @@ impl ChunkSignatures {
     }
 
     pub(crate) fn verify_chunk(&mut self, provided: String) -> S3Result<()> {
-        let hashes = [&self.previous, EMPTY_SHA256, &hex(&self.hasher.finalize_reset())].join("\n");
+        let chunk_hash = hex(&std::mem::take(&mut self.hasher).finish());
+        let hashes = [&self.previous, EMPTY_SHA256, &chunk_hash].join("\n");
         self.previous = provided;
         self.key
             .verify(&self.scope.string_to_sign("-PAYLOAD", &hashes), &self.previous)
