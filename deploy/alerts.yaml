@@ -60,7 +60,8 @@ groups:
           summary: "{{ $labels.member }} has been owed writes for more than a day"
           do: "bring it back: until then the others keep its writes, and nothing that is deleted gives its space back"
       - alert: HoldfastSpaceHeld
-        expr: holdfast_gate_held == 1
+        # A member that reconnects clears the metric until the next attempt, which must not restart the six hours.
+        expr: max_over_time(holdfast_gate_held[10m]) == 1
         for: 6h
         labels: { severity: warning }
         annotations:

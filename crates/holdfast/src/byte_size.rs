@@ -10,7 +10,7 @@ use serde::de::{self, Deserialize, Deserializer};
 
 /// A number of bytes, written with or without a unit: `4096`, `8MiB`, `2TB`.
 ///
-/// `K`, `M`, `G`, `T` and `P` are decimal, as on the label of a disk.
+/// `K`, `M`, `G`, `T` and `P` are decimal, as on the label of a disk. `Mi` is how Kubernetes writes `MiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByteSize(pub u64);
 
@@ -52,11 +52,11 @@ impl FromStr for ByteSize {
             "g" | "gb" => 1_000_000_000,
             "t" | "tb" => 1_000_000_000_000,
             "p" | "pb" => 1_000_000_000_000_000,
-            "kib" => 1 << 10,
-            "mib" => 1 << 20,
-            "gib" => 1 << 30,
-            "tib" => 1 << 40,
-            "pib" => 1 << 50,
+            "ki" | "kib" => 1 << 10,
+            "mi" | "mib" => 1 << 20,
+            "gi" | "gib" => 1 << 30,
+            "ti" | "tib" => 1 << 40,
+            "pi" | "pib" => 1 << 50,
             _ => return Err(unreadable()),
         };
         let bytes = number.checked_mul(factor);
@@ -67,8 +67,11 @@ impl FromStr for ByteSize {
 impl fmt::Display for ByteSizeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreadable(text) => write!(f, "`{text}` is not a size: write for example 2TB or 512GiB"),
-            Self::Fraction(text) => write!(f, "`{text}` is not a whole number: for 1.5GiB, write 1536MiB"),
+            Self::Unreadable(text) => write!(f, "`{text}` is not a size: write for example 256MiB or 2TB"),
+            Self::Fraction(text) => write!(
+                f,
+                "`{text}` is not a whole number without separators: for 1.5GiB or 1,536MiB, write 1536MiB"
+            ),
             Self::TooLarge(text) => write!(f, "`{text}` is too large: it does not fit in 64 bits"),
         }
     }
@@ -107,6 +110,7 @@ mod tests {
             ("2TB", 2_000_000_000_000),
             ("512 GiB", 512 << 30),
             ("10k", 10_000),
+            ("256Mi", 256 << 20),
         ] {
             assert_eq!(text.parse(), Ok(ByteSize(bytes)));
         }

@@ -65,7 +65,7 @@ pub struct BucketVersions {
     pub attributes: AttributeStore,
 }
 
-/// Where the changed tags and ACLs of a bucket's objects are. Times are Unix milliseconds.
+/// Where a bucket stores tags and ACLs that were changed after an object was written. Times are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AttributeStore {
     /// In side records in a hidden bucket, where release 0.2.0 reads them.
@@ -73,7 +73,7 @@ pub enum AttributeStore {
     Beside,
     /// New changes are amendments (rule V6), and a job converts the remaining side records to amendments.
     Moving { since_ms: u64 },
-    /// Only in the stored headers of the siblings.
+    /// All tags and ACLs are stored with their objects. Side records are no longer read, and the job deletes them.
     Moved { since_ms: u64 },
 }
 

@@ -562,7 +562,7 @@ pub enum Comparison {
     /// The rows: there are few, or the sender lacks many.
     Rows(RangeRows),
     /// The pieces of the range in order, each with its exclusive end and its fingerprint. Together
-    /// they cover the range.
+    /// they cover the range. A piece that is damaged or was not read has an unknown fingerprint, and is asked about again.
     Pieces(Vec<(Vec<u8>, Fingerprint)>),
 }
 

@@ -11,7 +11,8 @@
 //!
 //! **Weak**: a scan of a range that has changed since its load writes the queue out, and reads the engine.
 //! Such a read may wait for the disk. Its blocks are nearly always cached, because the load has just read
-//! them. [`Statistics::blocking_reads`](crate::Statistics) counts those that were not.
+//! them. [`Statistics::blocking_reads`](crate::Statistics) counts those that were not. A scan that seeks past
+//! the position where its load failed also reads the engine, and may meet the same bad block.
 
 mod recent;
 #[cfg(test)]
@@ -135,7 +136,7 @@ impl BufferedStore {
         match failure.filter(|_| !has_stopped) {
             None => Ok(()),
             Some(at) if resume.as_slice() <= at => Err(ReadError::Io),
-            // The visitor seeked past the unreadable key, so the scan continues from its target.
+            // The visitor seeked past the position where the load failed, so the scan continues from its target.
             Some(_) => self.scan(space, &resume, end, visit),
         }
     }

@@ -1,8 +1,9 @@
-//! Threads return memory when the engine becomes idle.
+//! Threads and caches return memory when the engine becomes idle.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
+use holdfast_core::types::storage::Space;
 use holdfast_store::Options;
 use parking_lot::Mutex;
 
@@ -60,4 +61,17 @@ fn threads_that_worked_give_back_once() {
     rest(&store);
     assert_eq!(count_of("store-append", 2), 2);
     assert_eq!(count_of("store-read", 1), 1, "nothing was read");
+}
+
+#[test]
+fn the_caches_are_emptied() {
+    let mut store = OnDisk::new("rest-caches");
+    let value = "v".repeat(10_000);
+    for key in (0..100).map(|number| number.to_string()) {
+        store.put(Space::Rows, &key, &value);
+        assert_eq!(store.get(Space::Rows, &key).as_ref(), Some(&value));
+    }
+    assert!(store.engine().statistics().cache_used_bytes >= 1_000_000);
+    rest(&store);
+    assert!(store.engine().statistics().cache_used_bytes < 300_000);
 }

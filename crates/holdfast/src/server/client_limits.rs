@@ -106,7 +106,7 @@ fn implausible_cache(cache_bytes: u64, machine: ProcessLimits) -> Option<String>
              Choose less than half"
         ))
     } else {
-        let warning = || format!("--cache-memory is only {size}, so gets will be slow. Add a unit, as in 256MiB");
+        let warning = || format!("--cache-memory is only {size}, so gets will be slow. A usual size is 256MiB");
         (cache_bytes < CACHE_BYTES_PLAUSIBLE).then(warning)
     }
 }

@@ -4,18 +4,19 @@ use holdfast_core::types::garbage::GarbageStats;
 use holdfast_objects::server::conditions::MemberConditions;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::{counted, join_names};
+use crate::status::wording::{bytes_text, counted, join_names};
 
 /// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;
 /// This many overdue bytes raise the finding even if they belong to only a few large objects.
 const OVERDUE_BYTES_MIN: u64 = 1 << 30;
 
-/// Brings the condition of this member up to date, before it reports it.
+/// Brings the condition of this member up to date, before it reports it. The condition counts notes, and its detail
+/// is their bytes.
 pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: GarbageStats) {
     let kind = FindingKind::GarbageBacklog.name();
     if garbage.overdue_bodies >= OVERDUE_MIN || garbage.overdue_bytes >= OVERDUE_BYTES_MIN {
-        conditions.raise(kind, garbage.overdue_bodies, "");
+        conditions.raise(kind, garbage.overdue_bodies, garbage.overdue_bytes.to_string());
     } else {
         conditions.clear(kind);
     }
@@ -26,9 +27,14 @@ impl ClusterHealth<'_> {
     pub(super) fn garbage_backlog(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::GarbageBacklog);
         let most = raised.iter().map(|(_, condition)| condition.count).max()?;
+        let bytes = raised.iter().filter_map(|(_, condition)| condition.detail.parse().ok());
+        let space = bytes.max().filter(|bytes| *bytes > 0);
+        let space = space.map_or_else(String::new, |bytes| {
+            format!(", and would free up to {}", bytes_text(bytes))
+        });
         let names: Vec<&str> = raised.iter().map(|(member, _)| member.name.as_str()).collect();
         Some(FindingKind::GarbageBacklog.says(format!(
-            "Garbage collection is behind on {}: the cleanup after up to {} is overdue.",
+            "Garbage collection is behind on {}: the cleanup after up to {} is overdue{space}.",
             join_names(&names),
             counted(most, "deletion or overwrite", "deletions and overwrites")
         )))

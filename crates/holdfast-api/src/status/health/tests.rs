@@ -483,7 +483,9 @@ fn overdue_garbage_is_a_finding_until_it_is_collected() {
     };
     raise_garbage_backlog(&conditions, few_but_large);
     story.report(3).conditions = conditions.all();
-    story.mentions(Warning, Ok, "behind on node-3: the cleanup after up to 12 deletions");
+    let large =
+        "node-3: the cleanup after up to 12 deletions and overwrites is overdue, and would free up to 12.0 GiB.";
+    story.mentions(Warning, Ok, large);
 }
 
 #[test]

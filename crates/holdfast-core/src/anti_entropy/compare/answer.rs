@@ -137,7 +137,8 @@ pub(crate) fn serve_compare(
     // If the asker lacks a good part of the rows, all pieces would differ, so the rows are
     // listed.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // Chunk lists are not paginated, because both nodes would rehash the remaining range for every page.
+    // More than `ROWS_MAX` chunks are split into pieces instead of listed, because both nodes would rehash the
+    // remaining range for every page of a list.
     let may_list = what != ComparisonSubject::Chunks || own.count <= ROWS_MAX as u64;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };

@@ -118,7 +118,8 @@ impl VersionWalks {
         }
     }
 
-    /// Settles the keys that need no further question. Call it once all copies have answered.
+    /// Merges the answers of this stage, and keeps a key open only if the copies must be asked about it again.
+    /// Call it once all copies have answered.
     pub(super) fn settle(&mut self) {
         self.open.retain(|key, open| {
             let answers = core::mem::take(&mut open.answers);

@@ -288,7 +288,8 @@ impl CollectOp {
 
     fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         let partitions: Vec<Partition> = if stage == Stage::Probe {
-            // The probe only saves work, so it covers just this node's partitions. The gate checks all that matter.
+            // The probe only saves work, so it covers just this node's partitions. Safety does not depend on it:
+            // the gate asks about every partition in which it deletes.
             let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
             let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
             all.filter(|partition| layout.is_home(me, *partition, n_max)).collect()
