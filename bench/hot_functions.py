@@ -1,13 +1,15 @@
 """Rewrites crates/holdfast/hot-functions.ld, the list of functions that the linker puts next to each other (decision 46).
 
-It samples six nodes of a release build with `perf` during small puts and gets. Run it before a release, and after a change of
-the compiler or the dependencies. A name that is out of date matches nothing, and only costs speed.
+It samples six nodes of a release build with `perf` during small puts and gets, with and without versioning. Run it before a
+release, and after a change of the compiler or the dependencies. A name that is out of date matches nothing, and only costs
+speed.
 """
 
 import argparse
 import re
 import subprocess
 from collections import Counter
+from itertools import product
 from pathlib import Path
 
 from scale.servers import Options, holdfast, scratch
@@ -44,9 +46,9 @@ def sample(options: Options) -> Counter[str]:
     with scratch() as data, holdfast(options, data, nodes=NODES) as cluster:
         record = ["perf", "record", "--event=cpu-clock:u", f"--freq={SAMPLES_PER_S}", f"--output={data}/perf.data"]
         record += [f"--pid={','.join(map(str, cluster.pids))}", "--"]
-        cluster.run("load", keys=1000)
-        for step in ("put-4k", "get-4k"):
-            lines_of(*record, *cluster.command(step, keys=1000, seconds=SECONDS))
+        cluster.run("enable-versioning", bucket="versioned")
+        for bucket, step in product(("plain", "versioned"), ("load", "put-4k", "get-4k")):
+            lines_of(*record, *cluster.command(step, bucket=bucket, keys=1000, seconds=SECONDS))
             stacks = lines_of("perf", "script", f"--input={data}/perf.data", "--fields=ip,sym", "--no-demangle")
             samples.update(line.split()[-1] for line in stacks if line.strip())
     return samples
