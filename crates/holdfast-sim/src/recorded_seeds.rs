@@ -48,7 +48,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::OlderStampTaken, 1),
     (Planted::CoordinatorKeepsOldHomes, 0),
     (Planted::DroppedUnconfirmed, 1),
-    (Planted::HintsNotRedirected, 2),
+    (Planted::HintsNotRedirected, 11),
     (Planted::GoodbyeAfterFailure, 28),
     (Planted::VersionIdIgnoresContent, 0),
     (Planted::VersionsMergedByContext, 50),
