@@ -21,8 +21,8 @@ use crate::wire::request::{Answer, ReadChunk, ReadFault};
 /// load.
 const HEDGE_MS: u64 = 400;
 
-/// Reads a range of a chunk. It asks this node first, and then the members of the preference list
-/// that are up, one after the other. The chunk is lost only if all members say so (rule D11).
+/// Reads a range of a chunk. It tries the local disk first unless that is slow, and then the members of the
+/// preference list that are up, one after the other. The chunk is lost only if all members say so (rule D11).
 pub(crate) struct ReadChunkOp {
     id: OpId,
     origin: Origin,
@@ -78,8 +78,8 @@ impl ReadChunkOp {
 
     fn candidates(step: &ReplicaStep<'_>, partition: Partition) -> Vec<NodeId> {
         let mut candidates: Vec<NodeId> = sources(step.layout(), partition).collect();
-        // While a read hangs on this disk, other nodes are asked first.
-        // Otherwise each range of a body would wait for the disk again.
+        // The local disk loses its priority while a chunk read hangs there. Otherwise every range of a body
+        // would wait `HEDGE_MS` for that disk before it is requested from another node.
         let is_disk_slow = step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
         let is_slow = |node: NodeId| step.is_unresponsive(node) || node == step.me() && is_disk_slow;
         // The sort is stable, so the other nodes keep the order of the preference list.

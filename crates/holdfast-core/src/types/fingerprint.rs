@@ -63,7 +63,7 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// The fingerprint of a set that cannot be read, or has not been read. No set has it.
+    /// A sentinel for a range that is damaged or has not been scanned. It equals no real fingerprint.
     pub(crate) const UNKNOWN: Self = Self {
         sum: u128::MAX,
         count: u64::MAX,

@@ -107,7 +107,7 @@ pub struct GarbageStats {
     pub bytes: u64,
     /// Those of the notes that would be gone by now if garbage collection kept up.
     pub overdue_bodies: u64,
-    /// The bytes of the overdue notes.
+    /// Bytes of the dead bodies that `overdue_bodies` counts.
     pub overdue_bytes: u64,
     /// Notes that were removed since the start, whichever home collected their garbage.
     pub freed_bodies: u64,

@@ -121,7 +121,7 @@ pub(crate) struct SmallCluster {
     configure: fn(&mut NodeConfig),
     /// The node whose disk syncs nothing.
     stalled: Option<usize>,
-    /// The node whose disk answers no read of rows or chunks, and the reads that wait.
+    /// The node whose disk hangs, and the completions of its row loads and chunk reads, which are held back.
     hanging: Option<(usize, Vec<Input>)>,
     /// Whether a message from one node to another is lost.
     pub(crate) loses: fn(usize, usize, &Message) -> bool,
@@ -435,12 +435,12 @@ impl SmallCluster {
         config
     }
 
-    /// From now on a node's reads of rows and chunks wait.
+    /// Blocks a node's row loads and chunk reads until [`Self::release_reads`] is called.
     pub(crate) fn hang_reads(&mut self, at: usize) {
         self.hanging = Some((at, Vec::new()));
     }
 
-    /// Ends the reads that wait, the last one first.
+    /// Completes the blocked reads, in reverse order.
     pub(crate) fn release_reads(&mut self) {
         let (at, waiting) = self.hanging.take().expect("reads hang");
         waiting.into_iter().rev().for_each(|loaded| self.feed(at, loaded));

@@ -11,8 +11,8 @@ const OVERDUE_MIN: u64 = 1_000;
 /// This many overdue bytes raise the finding even if they belong to only a few large objects.
 const OVERDUE_BYTES_MIN: u64 = 1 << 30;
 
-/// Brings the condition of this member up to date, before it reports it. The condition counts notes, and its detail
-/// is their bytes.
+/// Updates this member's `garbage_backlog` condition before its health report is sent. The condition's count is the
+/// number of overdue deletions and overwrites, and its detail is their size in bytes.
 pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: GarbageStats) {
     let kind = FindingKind::GarbageBacklog.name();
     if garbage.overdue_bodies >= OVERDUE_MIN || garbage.overdue_bytes >= OVERDUE_BYTES_MIN {

@@ -118,8 +118,8 @@ impl VersionWalks {
         }
     }
 
-    /// Merges the answers of this stage, and keeps a key open only if the copies must be asked about it again.
-    /// Call it once all copies have answered.
+    /// Merges the replicas' replies about each unresolved key. A key stays in `open` only if finding its current
+    /// version needs another round trip. Call this after every replica has replied.
     pub(super) fn settle(&mut self) {
         self.open.retain(|key, open| {
             let answers = core::mem::take(&mut open.answers);

@@ -34,7 +34,7 @@ pub(crate) enum ChunkWaiter {
 pub(crate) struct ChunkWork {
     last_token: u64,
     waiting: BTreeMap<ChunkToken, ChunkWaiter>,
-    /// The chunk that is read under each token, and when that began, in monotonic microseconds.
+    /// Pending reads: the chunk, and the start time in monotonic microseconds. Tokens increase, so the oldest is first.
     reads: BTreeMap<ChunkToken, ((Partition, ChunkId), u64)>,
     /// The chunks that change under each token.
     changes: BTreeMap<ChunkToken, Vec<(Partition, ChunkId)>>,

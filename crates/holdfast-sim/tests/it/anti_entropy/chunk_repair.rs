@@ -27,15 +27,7 @@ impl Three {
     }
 
     fn read(&mut self, at: usize) -> Answer {
-        self.ask(
-            at,
-            Request::ReadChunk(ReadChunk {
-                settings: settings(2),
-                id: chunk(),
-                from: 5,
-                length: 3,
-            }),
-        )
+        self.ask(at, read_request())
     }
 
     fn damage(&mut self, at: usize) {
@@ -51,6 +43,15 @@ impl Three {
             other => panic!("not a chunk read: {other:?}"),
         }
     }
+}
+
+fn read_request() -> Request {
+    Request::ReadChunk(ReadChunk {
+        settings: settings(2),
+        id: chunk(),
+        from: 5,
+        length: 3,
+    })
 }
 
 fn chunk() -> ChunkId {
@@ -159,19 +160,14 @@ fn a_repair_is_retried_soon_if_a_member_was_away() {
     );
 }
 
-/// A get of 24 MiB through a node whose disk hung took 4 s, because every few ranges waited for that disk again.
+/// Each range of a body once tried the local disk first, and waited 400 ms before it asked another node. With a
+/// hanging disk, a get of 24 MiB therefore took 4 s.
 #[test]
 fn only_the_first_read_waits_for_a_hanging_disk() {
     let mut three = with_a_chunk();
     let read = |three: &mut Three| {
         let (began_ms, asked_before) = (three.0.passed_ms(), three.0.chunk_questions);
-        let range = ReadChunk {
-            settings: settings(2),
-            id: chunk(),
-            from: 5,
-            length: 3,
-        };
-        let answer = three.0.ask(0, Request::ReadChunk(range));
+        let answer = three.0.ask(0, read_request());
         assert_eq!(answer, Answer::ChunkRead(Bytes::from_static(&BODY[5..8])));
         (three.0.passed_ms() - began_ms, three.0.chunk_questions - asked_before)
     };
