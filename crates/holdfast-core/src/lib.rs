@@ -25,6 +25,9 @@ pub mod types;
 // Layer: what clients ask, what nodes say to each other, and the bytes of both.
 pub mod wire;
 
+// Layer: what an import copies.
+pub mod import;
+
 // Layer: membership, or which nodes there are and which can be used.
 pub mod gossip;
 mod membership;

@@ -11,6 +11,7 @@ use alloc::sync::Arc;
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
 use crate::types::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState, Versioning};
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
+use crate::types::import::ImportState;
 use crate::types::shared_map::SharedMap;
 
 /// All buckets and access keys that this node knows, deleted ones included.
@@ -128,6 +129,7 @@ pub const fn system_settings(members: usize) -> BucketSettings {
         // read these settings. Its reads are strict all the same.
         strict: false,
         versioning: Versioning::Off,
+        import: ImportState::Never,
     }
 }
 

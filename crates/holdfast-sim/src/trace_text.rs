@@ -258,9 +258,11 @@ pub fn request(request: &ClientRequest) -> String {
                 PutValue::Deletion => "delete".to_owned(),
                 PutValue::Expiry => "expire".to_owned(),
                 PutValue::ExpiryMarker { above, .. } => format!("hide {}{}", version(above.version), name(above.dot)),
+                PutValue::Imported(imported) => format!("import {} at {}", version(imported.version), imported.tick),
                 PutValue::Removal {
                     version: id,
                     bypasses_governance,
+                    ..
                 } => format!("remove {}(bypass: {bypasses_governance})", version(*id)),
                 PutValue::Amendment(amendment) => format!("amend {}{:?}", version(amendment.version), amendment.change),
             };

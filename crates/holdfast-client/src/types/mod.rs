@@ -17,6 +17,7 @@ pub mod access;
 pub mod buckets;
 pub mod cluster;
 pub mod events;
+pub mod imports;
 pub mod layout;
 pub mod objects;
 pub mod repair;

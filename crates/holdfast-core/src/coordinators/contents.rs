@@ -2,13 +2,14 @@
 //! small body is in the row itself; of a chunked one, the row has the manifest. The id of a
 //! new version follows from the same.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use bytes::Bytes;
 
 use crate::replica::rows::copies::body_digest;
 use crate::types::codec::Encoder;
 use crate::types::content::{BodyForm, Content, DATE_HEADER, Revision, SiblingKind, StoredBody};
 use crate::types::ids::{RequestId, UploadId, VersionId};
+use crate::types::import::ImportedValue;
 use crate::types::lock::{LOCK_HEADER, Lock};
 use crate::types::sealed::{SEALED_HEADER, plain_size};
 use crate::wire::format::field::Field;
@@ -29,45 +30,65 @@ pub(crate) fn content_of(put: &Put) -> (Content, Bytes) {
         PutValue::Deletion | PutValue::Expiry | PutValue::Removal { .. } | PutValue::Amendment(_) => {
             (Content::deletion(), Bytes::new())
         }
-        PutValue::Object { etag, headers, body } => {
-            let (form, row) = match body {
-                StoredBody::Inline(bytes) if bytes.is_empty() => (BodyForm::Empty, Bytes::new()),
-                StoredBody::Inline(bytes) => {
-                    let form = BodyForm::Inline {
-                        length: bytes.len() as u32,
-                        digest: body_digest(bytes),
-                    };
-                    (form, bytes.clone())
-                }
-                StoredBody::Chunked {
-                    manifest,
-                    commit_deadline_ms,
-                } => {
-                    let row = Bytes::from(encode_manifest(manifest));
-                    let form = BodyForm::Manifest {
-                        length: row.len() as u32,
-                        digest: body_digest(&row),
-                        parts: manifest.parts.len() as u32,
-                        commit_deadline_ms: *commit_deadline_ms,
-                    };
-                    (form, row)
+        PutValue::Object { etag, headers, body } => object_content(etag, headers, body),
+        PutValue::Imported(imported) => {
+            let (mut content, row) = match &imported.value {
+                ImportedValue::Deletion => return (Content::deletion(), Bytes::new()),
+                ImportedValue::Object { etag, headers, body } => object_content(etag, headers, body),
+                ImportedValue::Marker { headers } => {
+                    let headers = headers.clone();
+                    (
+                        Content {
+                            headers,
+                            ..Content::marker()
+                        },
+                        Bytes::new(),
+                    )
                 }
             };
-            let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
-            let (etag, headers) = (etag.clone(), headers.clone());
-            (
-                Content {
-                    kind: SiblingKind::Value,
-                    size: if is_sealed { plain_size(body) } else { body.size() },
-                    etag,
-                    headers,
-                    body: form,
-                    revision: Revision::default(),
-                },
-                row,
-            )
+            content.set_header(DATE_HEADER, &imported.date_ms.to_string());
+            (content, row)
         }
     }
+}
+
+fn object_content(etag: &str, headers: &[(String, String)], body: &StoredBody) -> (Content, Bytes) {
+    let (form, row) = match body {
+        StoredBody::Inline(bytes) if bytes.is_empty() => (BodyForm::Empty, Bytes::new()),
+        StoredBody::Inline(bytes) => {
+            let form = BodyForm::Inline {
+                length: bytes.len() as u32,
+                digest: body_digest(bytes),
+            };
+            (form, bytes.clone())
+        }
+        StoredBody::Chunked {
+            manifest,
+            commit_deadline_ms,
+        } => {
+            let row = Bytes::from(encode_manifest(manifest));
+            let form = BodyForm::Manifest {
+                length: row.len() as u32,
+                digest: body_digest(&row),
+                parts: manifest.parts.len() as u32,
+                commit_deadline_ms: *commit_deadline_ms,
+            };
+            (form, row)
+        }
+    };
+    let is_sealed = headers.iter().any(|(name, _)| name == SEALED_HEADER);
+    let (etag, headers) = (etag.into(), headers.to_vec());
+    (
+        Content {
+            kind: SiblingKind::Value,
+            size: if is_sealed { plain_size(body) } else { body.size() },
+            etag,
+            headers,
+            body: form,
+            revision: Revision::default(),
+        },
+        row,
+    )
 }
 
 /// The id of the version that a write changes. All attempts at one put get the same id, and different puts get
@@ -78,6 +99,7 @@ pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> 
         PutValue::Removal { version, .. } => return *version,
         PutValue::Amendment(amendment) => return amendment.version,
         PutValue::ExpiryMarker { above, .. } => return above.marker_id(),
+        PutValue::Imported(imported) => return imported.version,
         PutValue::Expiry => return VersionId::NULL,
         _ if !put.settings.versioning.is_enabled() => return VersionId::NULL,
         PutValue::Deletion => request.write(&mut bytes),

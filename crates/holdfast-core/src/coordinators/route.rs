@@ -44,6 +44,12 @@ impl CoordinatorStep<'_> {
         {
             settings.n = N_ALL;
         }
+        // A hint could deliver a copy after the import's last pass (rule M4).
+        if let Request::Put(put) = &mut request.what
+            && put.is_by_import()
+        {
+            put.settings.sloppy = false;
+        }
         let deadline_ms = request.deadline_ms;
         match request.what {
             Request::Put(_) => self.route_put(origin, request),

@@ -36,6 +36,7 @@ fn settings() -> crate::types::bucket::BucketSettings {
         sloppy: true,
         strict: false,
         versioning: Default::default(),
+        import: Default::default(),
     }
 }
 

@@ -18,9 +18,17 @@ pub struct Amendment {
     pub sibling: RequestId,
     pub change: Change,
     pub bypasses_governance: bool,
-    /// Applies the change only if its header was never amended. The migration of side records sets this, because its
-    /// values are older than any amendment.
-    pub only_if_unamended: bool,
+    pub by: Amender,
+}
+
+/// Who amends a sibling. Its number is part of the format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Amender {
+    Client = 0,
+    /// The migration of side records. Its values are older than any amendment, so it replaces none.
+    Migration = 1,
+    /// A copy from the bucket's source. It replaces only the amendments of other copies (rule M4).
+    Import = 2,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,8 +62,13 @@ impl Amendment {
                 (AmendedHeader::Lock, lock.encode())
             }
         };
-        if !(self.only_if_unamended && content.is_amended(header)) {
-            content.amend(header, &value);
+        let gives_way = match self.by {
+            Amender::Client => false,
+            Amender::Migration => content.is_amended(header),
+            Amender::Import => content.is_amended_by_client(header),
+        };
+        if !gives_way {
+            content.amend(header, &value, self.by == Amender::Import);
         }
         Ok(())
     }

@@ -3,7 +3,8 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use crate::types::ids::BucketId;
+use crate::types::ids::{BucketId, Tick};
+use crate::types::import::{ImportState, LINE};
 use crate::types::lock::DefaultRetention;
 
 /// What coordinators need to know of a bucket. Travels with every request (rule B4).
@@ -27,6 +28,7 @@ pub struct BucketSettings {
     /// `sloppy`.
     pub strict: bool,
     pub versioning: Versioning,
+    pub import: ImportState,
 }
 
 /// Whether a bucket keeps versions. Its number is part of the format.
@@ -58,8 +60,8 @@ impl Versioning {
 /// What a bucket's row says of versions, in addition to [`Versioning`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BucketVersions {
-    /// The version of the settings in which versioning or the default retention last changed. Writes under
-    /// older settings are refused (rule V4).
+    /// The version of the settings in which versioning or the default retention last changed, or an import fenced
+    /// off its earlier copies. Writes under older settings are refused (rules V4, M4).
     pub changed_in: u64,
     pub default_retention: Option<DefaultRetention>,
     pub attributes: AttributeStore,
@@ -81,6 +83,17 @@ impl BucketSettings {
     #[must_use]
     pub const fn copies(&self) -> Copies {
         Copies::of(self.id, self.n)
+    }
+
+    /// Whether an import still fills the bucket.
+    #[must_use]
+    pub const fn has_source(&self) -> bool {
+        matches!(self.import, ImportState::Running)
+    }
+
+    /// A client's write takes a tick above this one, even on a node whose clock shows 1970 (rule M1).
+    pub(crate) const fn client_tick_floor(&self) -> Tick {
+        if self.has_source() { LINE } else { Tick(0) }
     }
 }
 

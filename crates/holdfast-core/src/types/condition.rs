@@ -87,7 +87,7 @@ impl WriteCondition {
                 && self.size.is_none_or(|size| size == object.content.size)
                 && self
                     .modified_s
-                    .is_none_or(|second| second == object.dot.tick.millis() / 1_000);
+                    .is_none_or(|second| second == object.modified_ms() / 1_000);
             if !holds {
                 return Err(Unmet::OtherObject);
             }

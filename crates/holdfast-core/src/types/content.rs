@@ -37,7 +37,8 @@ pub struct Content {
 pub struct Revision {
     /// How many amendments there were (rule V6).
     pub number: u32,
-    /// A bit for each [`AmendedHeader`] that an amendment has set.
+    /// A bit for each [`AmendedHeader`] that an amendment has set, and three bits higher one that says that an
+    /// import made its last amendment.
     pub headers: u8,
     /// A conditional write has matched this version as the current one, so its dot must never change (rule V7).
     pub is_found: bool,
@@ -54,6 +55,10 @@ pub enum AmendedHeader {
 impl AmendedHeader {
     pub(crate) const ALL: [Self; 3] = [Self::Tags, Self::Acl, Self::Lock];
 
+    const fn import_bit(self) -> u8 {
+        (self as u8) << 3
+    }
+
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -64,8 +69,8 @@ impl AmendedHeader {
     }
 }
 
-/// Holds the date of a lifecycle job's marker, in Unix milliseconds. The marker's tick cannot serve as its date,
-/// because it is copied from the expired version (rule V9).
+/// Holds the date of a lifecycle job's marker or of an imported version, in Unix milliseconds. Their ticks only order
+/// them (rules V9, M1).
 pub const DATE_HEADER: &str = "holdfast-date";
 
 /// When a sibling was written, in Unix milliseconds.
@@ -74,7 +79,8 @@ pub(crate) fn modified_ms<'a>(
     kind: SiblingKind,
     mut headers: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> u64 {
-    let date = (kind == SiblingKind::Marker).then(|| headers.find(|(name, _)| *name == DATE_HEADER));
+    let has_date = kind == SiblingKind::Marker || dot.is_imported();
+    let date = has_date.then(|| headers.find(|(name, _)| *name == DATE_HEADER));
     let date_ms = date.flatten().and_then(|(_, value)| value.parse().ok());
     date_ms.unwrap_or(dot.tick.millis())
 }
@@ -204,11 +210,18 @@ impl Content {
         self.revision.headers & header as u8 != 0
     }
 
+    /// Whether the header has a value that no import may replace (rule M4).
+    #[must_use]
+    pub const fn is_amended_by_client(&self, header: AmendedHeader) -> bool {
+        self.is_amended(header) && self.revision.headers & header.import_bit() == 0
+    }
+
     /// Sets a header as the next revision. An empty value removes it.
-    pub(crate) fn amend(&mut self, header: AmendedHeader, value: &str) {
+    pub(crate) fn amend(&mut self, header: AmendedHeader, value: &str, by_import: bool) {
         self.set_header(header.name(), value);
         self.revision.number = self.revision.number.saturating_add(1);
-        self.revision.headers |= header as u8;
+        self.revision.headers &= !header.import_bit();
+        self.revision.headers |= header as u8 | if by_import { header.import_bit() } else { 0 };
     }
 
     /// Adopts the amendments of another copy of this sibling if they are newer. Returns whether they were.
@@ -237,7 +250,7 @@ impl Content {
         )
     }
 
-    fn set_header(&mut self, name: &str, value: &str) {
+    pub(crate) fn set_header(&mut self, name: &str, value: &str) {
         self.headers.retain(|(own, _)| own != name);
         if !value.is_empty() {
             let at = self.headers.partition_point(|(own, _)| own.as_str() < name);

@@ -19,6 +19,7 @@ pub mod event;
 pub mod fingerprint;
 pub mod garbage;
 pub mod ids;
+pub mod import;
 pub mod lock;
 pub mod member;
 pub mod paxos;

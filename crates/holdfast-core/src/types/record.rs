@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use crate::types::content::{Content, SiblingKind, modified_ms};
 use crate::types::context::{Context, attempts_at};
 use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
+use crate::types::import::CLIENT_MARK;
 use crate::types::version::VersionRank;
 
 /// One value of a key.
@@ -258,6 +259,20 @@ impl Record {
         self.context.add(sibling.dot);
         let at = self.siblings.partition_point(|old| old.dot < sibling.dot);
         self.siblings.insert(at, sibling);
+        self.drop_outranked_imports();
+    }
+
+    /// An imported sibling gives way to any higher one, a deletion too. A copy has read no context, so it would
+    /// otherwise stay beside the value that replaces it (rule M2).
+    fn drop_outranked_imports(&mut self) {
+        let newest = self.newest().map(|sibling| sibling.dot);
+        self.siblings
+            .retain(|sibling| !sibling.dot.is_imported() || Some(sibling.dot) == newest);
+    }
+
+    /// Notes that a client has changed the key, in a bucket with a source.
+    pub(crate) fn add_client_mark(&mut self) {
+        self.context.add(CLIENT_MARK);
     }
 
     /// Merges another copy. A sibling stays if both copies have it, or if the other copy's context
@@ -291,6 +306,7 @@ impl Record {
                 .iter()
                 .for_each(|amended| changed |= own.merge_amendments(amended));
         }
+        self.drop_outranked_imports();
         self.merge_context(other) || changed
     }
 

@@ -303,6 +303,10 @@ impl BucketDeletion {
         (self.bucket, self.read) = (bucket, read);
         self.attempts += 1;
         self.stage = match self.bucket.state {
+            // The source may have objects that are not here yet.
+            _ if self.bucket.settings.id == id && self.bucket.settings.has_source() => {
+                return Some(Err(DeleteBucketFault::NotEmpty));
+            }
             // The bucket is checked before it is closed, so that clients of a bucket in use are not
             // interrupted.
             BucketState::Live if self.bucket.settings.id == id => Stage::ListUploads,

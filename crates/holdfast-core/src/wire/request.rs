@@ -6,12 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::types::amendment::Amendment;
+use crate::types::amendment::{Amender, Amendment};
 use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::condition::{Unmet, WriteCondition};
 use crate::types::content::{Manifest, StoredBody};
 use crate::types::context::Context;
 use crate::types::ids::{ChunkId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, UploadId, VersionId};
+use crate::types::import::{ImportedValue, ImportedVersion};
 use crate::types::record::Record;
 use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
@@ -92,7 +93,22 @@ impl Put {
 
     /// Whether the write adds something that a listing shows. A bucket that is being deleted refuses it.
     pub(crate) const fn is_shown(&self) -> bool {
-        self.becomes_current() || matches!(self.value, PutValue::Object { .. } | PutValue::ExpiryMarker { .. })
+        match &self.value {
+            PutValue::Object { .. } | PutValue::ExpiryMarker { .. } => true,
+            PutValue::Imported(imported) => !matches!(imported.value, ImportedValue::Deletion),
+            _ => self.becomes_current(),
+        }
+    }
+
+    /// Whether a copy from the bucket's source sends the write.
+    #[must_use]
+    pub const fn is_by_import(&self) -> bool {
+        match &self.value {
+            PutValue::Imported(_) => true,
+            PutValue::Removal { by_import, .. } => *by_import,
+            PutValue::Amendment(amendment) => matches!(amendment.by, Amender::Import),
+            _ => false,
+        }
     }
 }
 
@@ -104,7 +120,11 @@ pub enum PutValue {
     Removal {
         version: VersionId,
         bypasses_governance: bool,
+        /// The bucket's source no longer has the version. Such a removal leaves no tick above the line (rule M1).
+        by_import: bool,
     },
+    /// What a copy from the bucket's source writes (rule M1).
+    Imported(Box<ImportedVersion>),
     /// A job's marker, which hides the version that the job has read and no later one (rule V9).
     ExpiryMarker {
         above: VersionRank,
@@ -330,7 +350,8 @@ pub struct PutOutcome {
 /// What a read found.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GetOutcome {
-    /// The merged record of the version that was asked for. It has no siblings if there is none.
+    /// The merged record of the version that was asked for. It has no siblings if there is none. In a bucket with a
+    /// source, the context of the current version reaches the line if a client has changed any version (rule M6).
     pub record: Record,
     pub bodies: Vec<(Dot, Bytes)>,
     pub coordinator: NodeId,

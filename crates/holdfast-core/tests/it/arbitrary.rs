@@ -213,6 +213,7 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
             sloppy,
             strict: false,
             versioning: Default::default(),
+            import: Default::default(),
         })
         .boxed()
 }

@@ -198,6 +198,7 @@ pub fn settings() -> BucketSettings {
         sloppy: true,
         strict: false,
         versioning: Default::default(),
+        import: Default::default(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! An example of every row and message of format level 5.
 
 use holdfast_core::registry::RegistryEntry;
-use holdfast_core::types::amendment::{Amendment, Change};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{AttributeStore, BucketSettings, BucketVersions, Versioning};
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::types::content::{Content, Revision};
@@ -32,6 +32,7 @@ const ID: VersionId = VersionId(0x1d1d_0000_0000_0000_0000_0000_0000_0001);
 fn settings() -> BucketSettings {
     BucketSettings {
         versioning: Versioning::Locked,
+        import: Default::default(),
         ..samples::settings()
     }
 }
@@ -251,12 +252,13 @@ fn requests() -> Vec<(&'static str, Message)> {
             sibling: RequestId(3),
             change,
             bypasses_governance: true,
-            only_if_unamended: false,
+            by: Amender::Client,
         })))
     };
     let removal = PutValue::Removal {
         version: ID,
         bypasses_governance: false,
+        by_import: false,
     };
     let retention = Retention {
         mode: RetentionMode::Governance,

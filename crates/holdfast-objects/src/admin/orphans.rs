@@ -67,6 +67,7 @@ fn past_bucket(id: BucketId, present: &Bucket, versioning: Versioning) -> Bucket
             sloppy: false,
             strict: false,
             versioning,
+            import: Default::default(),
         },
         owner: String::new(),
         created_ms: 0,
@@ -212,6 +213,7 @@ impl ObjectRef<'_> {
             let removal = PutValue::Removal {
                 version: entry.version,
                 bypasses_governance: false,
+                by_import: false,
             };
             let options = WriteOptions {
                 wait_all: true,

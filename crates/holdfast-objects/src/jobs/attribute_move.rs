@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::registry::Registry;
-use holdfast_core::types::amendment::{AmendedHeader, Amendment, Change};
+use holdfast_core::types::amendment::{AmendedHeader, Amender, Amendment, Change};
 use holdfast_core::types::bucket::{AttributeStore, Bucket};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::member::facts::Hinted;
@@ -283,7 +283,7 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
                     sibling: sibling.request,
                     change,
                     bypasses_governance: false,
-                    only_if_unamended: true,
+                    by: Amender::Migration,
                 };
                 object.amend(amendment).await?;
             }

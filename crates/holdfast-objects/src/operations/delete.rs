@@ -59,6 +59,7 @@ impl ObjectRef<'_> {
         let removal = PutValue::Removal {
             version,
             bypasses_governance: options.asks_bypass && self.may_bypass_governance(None),
+            by_import: false,
         };
         let outcome = self.write(removal, options).await?;
         self.log_deletion();

@@ -257,6 +257,7 @@ impl ObjectRef<'_> {
         let removal = PutValue::Removal {
             version: record.version(),
             bypasses_governance: false,
+            by_import: false,
         };
         if record.version() != VersionId::NULL {
             return (removal, options);

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::amendment::{Amendment, Change};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Sibling;
@@ -77,7 +77,7 @@ impl ObjectRef<'_> {
             sibling: sibling.request,
             change,
             bypasses_governance,
-            only_if_unamended: false,
+            by: Amender::Client,
         };
         let value = PutValue::Amendment(Box::new(amendment));
         match self.write(value, WriteOptions::default()).await {

@@ -30,6 +30,7 @@ fn settings() -> BucketSettings {
         sloppy: true,
         strict: false,
         versioning: Versioning::Off,
+        import: Default::default(),
     }
 }
 

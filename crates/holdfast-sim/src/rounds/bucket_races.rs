@@ -194,6 +194,7 @@ impl BucketRaces {
             sloppy: false,
             strict: false,
             versioning: Versioning::Off,
+            import: Default::default(),
         };
         let new = bucket(NAME, settings, deletions);
         Some((

@@ -87,6 +87,7 @@ impl KeyRaces {
             sloppy: !strict,
             strict,
             versioning: Versioning::Off,
+            import: Default::default(),
         };
         let (strict, available) = (settings("strict", true), settings("available", false));
         let keys = [(strict, "a"), (strict, "b"), (available, "lock"), (available, MIXED)];

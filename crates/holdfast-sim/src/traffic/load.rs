@@ -54,6 +54,7 @@ impl SteadyLoad {
             sloppy: true,
             strict: false,
             versioning: Versioning::Off,
+            import: Default::default(),
         };
         let bucket = RegistryEntry::Bucket(Bucket {
             name: BUCKET.into(),

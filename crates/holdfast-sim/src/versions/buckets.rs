@@ -152,6 +152,7 @@ impl Buckets {
                     sloppy: !strict && !is_doomed && rng.per_mille(650),
                     strict,
                     versioning,
+                    import: Default::default(),
                 },
                 owner: "somebody".to_owned(),
                 created_ms: 1,

@@ -214,7 +214,9 @@ fn action_of(settings: &BucketSettings, value: &PutValue) -> (Action, Option<Ver
         &PutValue::Removal {
             version,
             bypasses_governance,
+            ..
         } => (Action::Remove { bypasses_governance }, Some(version)),
+        PutValue::Imported(_) => unreachable!("this workload has no bucket with a source"),
         PutValue::ExpiryMarker { above, .. } => (Action::Hide(*above), None),
         PutValue::Amendment(amendment) => (Action::Amend((**amendment).clone()), Some(amendment.version)),
     }

@@ -1,6 +1,6 @@
 //! The writes of a run with versions: which one a client draws, and what it learns from the answer.
 
-use holdfast_core::types::amendment::{Amendment, Change};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
@@ -58,6 +58,7 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World) -> Call {
             draft.put(PutValue::Removal {
                 version: seen.id,
                 bypasses_governance: rng.per_mille(400),
+                by_import: false,
             })
         }
         (5, _, Some(seen)) => draft.amendment(rng, &seen),
@@ -259,7 +260,7 @@ impl Draft {
             sibling: of.request,
             change,
             bypasses_governance: rng.per_mille(300),
-            only_if_unamended: false,
+            by: Amender::Client,
         })))
     }
 }

@@ -110,6 +110,7 @@ impl TestBuckets {
                 sloppy: bucket.sloppy,
                 strict: false,
                 versioning: Versioning::Off,
+                import: Default::default(),
             },
             keys: bucket.keys.clone(),
             style: bucket.style,

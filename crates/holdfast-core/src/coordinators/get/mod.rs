@@ -30,6 +30,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId};
+use crate::types::import::LINE;
 use crate::types::place::Place;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
@@ -350,8 +351,11 @@ impl GetOp {
         });
         let mut holders_unheard = self.holders.unheard();
         holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
-        if self.versions.is_some() {
+        if let Some(asked) = &self.versions {
             self.bodies.retain(|(dot, _)| merged.find(*dot).is_some());
+            if self.settings.has_source() && asked.highest >= LINE {
+                merged.add_client_mark();
+            }
         }
         let got = GetOutcome {
             clocks: clocks.collect(),

@@ -11,7 +11,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::Step;
-use crate::types::ids::{NodeId, VersionId};
+use crate::types::ids::{NodeId, Tick, VersionId};
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::wire::message::VersionsHeld;
@@ -22,6 +22,8 @@ pub(super) struct VersionsAsked {
     pub(super) search: CurrentSearch,
     /// The answers to the present question, without their bodies.
     pub(super) answers: Vec<(NodeId, VersionsHeld)>,
+    /// The highest tick in any answer, removed versions included.
+    pub(super) highest: Tick,
 }
 
 impl GetOp {
@@ -57,6 +59,8 @@ impl GetOp {
         if let Some(asked) = &mut self.versions
             && asked.answers.iter().all(|(answered, _)| *answered != node)
         {
+            let ticks = shown.copies.iter().map(|copy| copy.record.tick_max());
+            asked.highest = ticks.fold(asked.highest.max(shown.highest), Tick::max);
             asked.answers.push((node, shown));
         }
     }

@@ -153,11 +153,15 @@ impl PutOp {
             id: step.new_op(),
             request: PutRequest {
                 origin: *origin,
-                id: *request,
+                id: match &put.value {
+                    PutValue::Imported(imported) => imported.sibling_request(),
+                    _ => *request,
+                },
                 settings,
-                is_blind: put.context.is_none(),
+                is_blind: put.context.is_none() && !put.is_by_import(),
                 is_expiry: put.value == PutValue::Expiry && !step.is_planted(Planted::ExpiryAtPresentTime),
-                fixed_dot: fixed_dot(step, &put.value),
+                fixed_dot: fixed_dot(step, &put.value, *request),
+                is_by_import: put.is_by_import(),
                 becomes_current: put.becomes_current(),
                 waits_for_all: put.wait_all,
                 multipart: multipart.clone(),
@@ -197,7 +201,10 @@ impl PutOp {
             refusal: None,
             above: Tick(0),
         });
-        if op.place.version.is_null() {
+        if matches!(put.value, PutValue::Imported(_)) {
+            // Its dot is fixed and it replaces nothing by a context, so a retry can simply be merged again (rule M2).
+            op.write_own(step, before, Context::new())?;
+        } else if op.place.version.is_null() {
             op.write_first(step, before, put.context.as_ref())?;
         } else {
             op.write_version(step, before)?;

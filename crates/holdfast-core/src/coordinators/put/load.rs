@@ -58,7 +58,9 @@ impl CoordinatorStep<'_> {
     fn load_for_put(&self, incoming: &IncomingPut) -> Load {
         let put = &incoming.put;
         // A blind write replaces all siblings, so it reads none of their bodies.
-        let is_blind = put.context.is_none() && self.rows().replaced_writes().find(incoming.request).is_none();
+        let is_blind = put.context.is_none()
+            && !put.is_by_import()
+            && self.rows().replaced_writes().find(incoming.request).is_none();
         let rows = if is_blind && matches!(put.value, PutValue::Object { .. }) {
             KeyRows::change(KeyChange::OneValue)
         } else {

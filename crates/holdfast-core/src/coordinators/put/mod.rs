@@ -80,8 +80,10 @@ struct PutRequest {
     is_blind: bool,
     /// A job deletes what it has read (rule D6).
     is_expiry: bool,
-    /// Set for a write whose dot does not come from the clock: a removal or a lifecycle job's marker.
+    /// Set for a write whose dot does not come from the clock: a removal, a lifecycle job's marker, or a copy.
     fixed_dot: Option<Dot>,
+    /// A copy from the bucket's source sends the write (rule M1).
+    is_by_import: bool,
     /// The write must end up above all versions of its key (rule V3).
     becomes_current: bool,
     /// The client waits for every home, not only for W.
@@ -193,7 +195,8 @@ impl PutOp {
             .tick_max()
             .max(own.tick_max())
             .max(self.above)
-            .max(highest.tick);
+            .max(highest.tick)
+            .max(self.request.settings.client_tick_floor());
         let (local, tick) = step
             .disk_mut()
             .issue_tick(&copy.local, seen)

@@ -11,16 +11,18 @@ use crate::replica::serve::write::refuse_removal_of_locked;
 use crate::replica::step::Step;
 use crate::types::content::SiblingKind;
 use crate::types::context::Context;
-use crate::types::ids::{Dot, Tick};
+use crate::types::ids::{Dot, RequestId, Tick};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::ReadError;
 use crate::wire::fault::{unchanged, write_fault};
 use crate::wire::request::{PutValue, WantedBodies, WriteFault};
 
-/// The dot of a write that takes no tick from the clock: the removal of a version, or a job's marker.
-pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue) -> Option<Dot> {
+/// The dot of a write that takes no tick from the clock: the removal of a version, a job's marker, or an imported
+/// version.
+pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue, request: RequestId) -> Option<Dot> {
     match value {
+        PutValue::Imported(imported) => Some(imported.dot(request)),
         PutValue::Removal { version, .. } if !version.is_null() => Some(Dot::default()),
         PutValue::ExpiryMarker { above, .. } if step.is_planted(Planted::MarkerAtNextTick) => Some(Dot {
             tick: above.dot.tick.next(),
@@ -96,12 +98,15 @@ impl PutOp {
 
     /// A record that contains only this write.
     pub(super) fn version_record(&self) -> Record {
-        let sibling = if self.is_removal() {
-            Sibling::removal(Dot::default())
-        } else {
-            self.own_sibling()
-        };
-        Record::of_version(self.place.version, sibling)
+        if !self.is_removal() {
+            return Record::of_version(self.place.version, self.own_sibling());
+        }
+        let mut record = Record::of_version(self.place.version, Sibling::removal(Dot::default()));
+        // A plain removal has no tick, and an import must be able to tell a client's from its own (rule M3).
+        if self.request.settings.has_source() && !self.request.is_by_import {
+            record.add_client_mark();
+        }
+        record
     }
 
     /// The highest dot among the key's versions on this node, if the write must end up above them.

@@ -183,7 +183,12 @@ impl Draft {
         self.versions
             .refuse_if_only_hinted(step, write, &self.proposal.copy.record)?;
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
-        let tick = Tick::from_millis(self.now_ms).max(highest.next());
+        let tick = if write.put.is_by_import() {
+            // A removal wins by its class and an amendment by its revision, so any tick below the line will do.
+            Tick(1)
+        } else {
+            Tick::from_millis(self.now_ms).max(highest.max(write.put.settings.client_tick_floor()).next())
+        };
         let outcome = self.apply(step, write, round_dot(tick));
         let is_named = !write.version.is_null() || matches!(write.put.value, PutValue::Amendment(_));
         // A refusal gets a receipt, too. Otherwise a late attempt at the same request could succeed
@@ -211,6 +216,7 @@ impl Draft {
             PutValue::Removal {
                 version,
                 bypasses_governance,
+                ..
             } if !version.is_null() => return self.versions.remove(step, write, *bypasses_governance, dot),
             _ => self.versions.check(step, write, &copy.record)?,
         }

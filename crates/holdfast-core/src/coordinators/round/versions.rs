@@ -207,7 +207,7 @@ impl DraftVersions {
 
     /// Adds the new version of a write, and returns its dot.
     pub(super) fn put(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, dot: Dot) -> Dot {
-        let dot = fixed_dot(step, &write.put.value).unwrap_or(dot);
+        let dot = fixed_dot(step, &write.put.value, write.request).unwrap_or(dot);
         let sibling = Sibling {
             dot,
             request: write.request,

@@ -13,6 +13,7 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::garbage::{Tombstone, TombstoneKind};
 use crate::types::ids::{ActorId, Life, Tick, UploadId};
+use crate::types::import::LINE;
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -104,6 +105,13 @@ fn is_past(step: &ReplicaStep<'_>, record: &Record) -> bool {
     record.tick_max() < Tick::from_millis(step.now().wall_ms) || step.is_planted(Planted::DoomedByTombstone)
 }
 
+/// A client's tombstone stays while its bucket has a source, or the next pass would bring the object back (rule M3).
+/// Its note goes, so that it does not count as overdue for weeks. The first scrub after the import notes it again.
+fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool {
+    let bucket = step.buckets().registry().bucket_by_id(place.bucket);
+    record.tick_max() >= LINE && bucket.is_some_and(|bucket| bucket.settings.has_source())
+}
+
 /// What is on this disk in the place of a tombstone.
 fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -> Result<Found, ReadError> {
     let found = if let TombstoneKind::Upload(upload) = over {
@@ -123,7 +131,7 @@ fn find_tombstone(step: &ReplicaStep<'_>, place: &Place, over: &TombstoneKind) -
             let is_over = match over {
                 TombstoneKind::Lives(_) if step.is_planted(Planted::PresentLifeForgotten) => true,
                 TombstoneKind::Lives(lives) => !copy.record.is_tombstone() && !goes_on(lives),
-                _ => step.garbage().is_collectable(&copy.record),
+                _ => step.garbage().is_collectable(&copy.record) && !hides_source(step, place, &copy.record),
             };
             (is_over && !step.acceptor().may_bring_back(place, &copy.record), digest)
         })

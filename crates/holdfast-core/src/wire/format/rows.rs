@@ -16,6 +16,7 @@ use crate::types::bucket::{
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
 use crate::types::ids::{ActorId, PartId, Tick, UploadId};
+use crate::types::import::ImportState;
 use crate::wire::format::content::{read_headers, write_headers};
 use crate::wire::format::field::Field;
 use crate::wire::format::limit::{ETAG_BYTES_MAX, EXTENSIONS_BYTES_MAX, NAME_BYTES_MAX, OBJECT_KEY_BYTES_MAX};
@@ -348,14 +349,14 @@ impl Field for BucketSettings {
         to.varint(u64::from(self.shards));
         to.raw(&[self.n, self.r, self.w]);
         let quorum: u8 = if self.strict { 2 } else { self.sloppy.into() };
-        to.u8((self.versioning as u8) << 2 | quorum);
+        to.u8((self.import as u8) << 4 | (self.versioning as u8) << 2 | quorum);
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let (id, version) = (Field::read(from)?, from.varint()?);
         let shards = from.varint_u16("number of index shards")?;
         let [n, r, w, tag] = from.array()?;
-        if tag & 3 > 2 || tag >> 2 > 3 {
+        if tag & 3 > 2 || tag >> 4 > 2 {
             return Err(DecodeError::BadTag {
                 what: "kind of quorum",
                 tag,
@@ -370,11 +371,16 @@ impl Field for BucketSettings {
             w,
             sloppy: tag & 3 == 1,
             strict: tag & 3 == 2,
-            versioning: match tag >> 2 {
+            versioning: match tag >> 2 & 3 {
                 0 => Versioning::Off,
                 1 => Versioning::Enabled,
                 2 => Versioning::Suspended,
                 _ => Versioning::Locked,
+            },
+            import: match tag >> 4 {
+                0 => ImportState::Never,
+                1 => ImportState::Running,
+                _ => ImportState::Finished,
             },
         })
     }

@@ -1,16 +1,18 @@
-//! Versions, locks and amendments as bytes. All are of format level 5.
+//! Versions, locks, amendments and imported versions as bytes. All are of format level 5.
 
 use bytes::Bytes;
 
-use crate::types::amendment::{Amendment, Change};
+use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::bucket::{AttributeStore, BucketVersions};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::Dot;
+use crate::types::import::{ImportedValue, ImportedVersion};
 use crate::types::lock::{DefaultRetention, Retention, RetentionMode, RetentionPeriod};
 use crate::types::version::{VersionQuestion, VersionRank};
+use crate::wire::format::content::{read_headers, write_headers};
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::format::field::{Field, in_order};
-use crate::wire::format::limit::HEADER_BYTES_MAX;
+use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
 use crate::wire::message::VersionsHeld;
 
 /// The first row of a key in the index of versions (rule V3).
@@ -29,9 +31,10 @@ in_order! {
     VersionRank, 40: dot, version;
     VersionQuestion, 2: asked, skipped;
     VersionsHeld, 10: highest, newest, copies;
-    Amendment, 36: version, sibling, change, bypasses_governance, only_if_unamended;
+    Amendment, 36: version, sibling, change, bypasses_governance, by;
     Retention, 9: mode, until_ms;
     DefaultRetention, 6: mode, period;
+    ImportedVersion, 33: version, tick, date_ms, value;
     BucketVersions, 10: changed_in, default_retention, attributes;
 }
 
@@ -134,6 +137,59 @@ impl Field for Change {
             2 => Field::read(from).map(Self::Retention),
             3 => from.flag("legal hold").map(Self::LegalHold),
             tag => Err(DecodeError::BadTag { what: "amendment", tag }),
+        }
+    }
+}
+
+impl Field for Amender {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        to.u8(*self as u8);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            0 => Ok(Self::Client),
+            1 => Ok(Self::Migration),
+            2 => Ok(Self::Import),
+            tag => Err(DecodeError::BadTag { what: "amender", tag }),
+        }
+    }
+}
+
+impl Field for ImportedValue {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, to: &mut Encoder) {
+        match self {
+            Self::Deletion => to.u8(0),
+            Self::Object { etag, headers, body } => {
+                to.u8(1);
+                to.str(etag);
+                write_headers(to, headers);
+                body.write(to);
+            }
+            Self::Marker { headers } => {
+                to.u8(2);
+                write_headers(to, headers);
+            }
+        }
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        match from.u8()? {
+            0 => Ok(Self::Deletion),
+            1 => Ok(Self::Object {
+                etag: from.str("etag", ETAG_BYTES_MAX)?,
+                headers: read_headers(from)?,
+                body: Field::read(from)?,
+            }),
+            2 => read_headers(from).map(|headers| Self::Marker { headers }),
+            tag => Err(DecodeError::BadTag {
+                what: "imported value",
+                tag,
+            }),
         }
     }
 }

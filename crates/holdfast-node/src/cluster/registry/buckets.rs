@@ -10,6 +10,7 @@ use holdfast_core::types::bucket::{
     Versioning,
 };
 use holdfast_core::types::ids::{NodeId, RequestId, Tick};
+use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::DefaultRetention;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
@@ -49,6 +50,8 @@ pub struct CreateBucket {
     pub versioning: Versioning,
     /// The retention of new versions. It needs object lock.
     pub default_retention: Option<DefaultRetention>,
+    /// An import fills it. A bucket that existed before could have tombstones, which would hide imported keys.
+    pub has_source: bool,
 }
 
 /// The outcome of creating a bucket.
@@ -279,6 +282,11 @@ impl CreateBucket {
                 sloppy: self.sloppy.unwrap_or(true) && !self.strict,
                 strict: self.strict,
                 versioning: self.versioning,
+                import: if self.has_source {
+                    ImportState::Running
+                } else {
+                    ImportState::Never
+                },
             },
             owner: self.owner.clone(),
             created_ms: unix_ms(),
@@ -289,7 +297,7 @@ impl CreateBucket {
                 ownership: self.ownership.clone(),
                 ..BucketAccess::default()
             },
-            versions: if self.versioning.has_versions() {
+            versions: if self.versioning.has_versions() || self.has_source {
                 BucketVersions {
                     changed_in: 1,
                     default_retention: self.default_retention,

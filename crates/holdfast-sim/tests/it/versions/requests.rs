@@ -1,7 +1,7 @@
 //! The setting of the stories about versions: the four nodes of [`crate::one_key`] with a bucket that
 //! has versions, and the requests for the versions of `k`.
 
-use holdfast_core::types::amendment::{Amendment, Change};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::ids::{RequestId, VersionId};
@@ -81,6 +81,7 @@ pub(super) fn removal(version: VersionId) -> Put {
     write(PutValue::Removal {
         version,
         bypasses_governance: false,
+        by_import: false,
     })
 }
 
@@ -91,7 +92,7 @@ pub(super) fn amendment(version: VersionId, put_id: u128, change: Change) -> Put
         sibling: RequestId(put_id),
         change,
         bypasses_governance: false,
-        only_if_unamended: false,
+        by: Amender::Client,
     })))
 }
 

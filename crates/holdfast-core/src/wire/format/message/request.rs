@@ -163,8 +163,9 @@ impl Field for PutValue {
             Self::Removal {
                 version,
                 bypasses_governance,
+                by_import,
             } => {
-                to.u8(3);
+                to.u8(if *by_import { 7 } else { 3 });
                 (*version, *bypasses_governance).write(to);
             }
             Self::ExpiryMarker { above, date_ms } => {
@@ -174,6 +175,10 @@ impl Field for PutValue {
             Self::Amendment(amendment) => {
                 to.u8(5);
                 amendment.write(to);
+            }
+            Self::Imported(imported) => {
+                to.u8(6);
+                imported.write(to);
             }
             Self::Object { etag, headers, body } => {
                 to.u8(1);
@@ -188,9 +193,11 @@ impl Field for PutValue {
         match from.u8()? {
             0 => Ok(Self::Deletion),
             2 => Ok(Self::Expiry),
-            3 => Ok(Self::Removal {
+            6 => Field::read(from).map(Self::Imported),
+            tag @ (3 | 7) => Ok(Self::Removal {
                 version: Field::read(from)?,
                 bypasses_governance: Field::read(from)?,
+                by_import: tag == 7,
             }),
             4 => Ok(Self::ExpiryMarker {
                 above: Field::read(from)?,

@@ -1,0 +1,247 @@
+//! The decisions of an import: what a copy of one key writes and removes (rules M1, M5, M7), and who answers a read
+//! meanwhile (rule M6). The job of `holdfast-objects` and the simulator both follow them.
+//!
+//! **Invariant**: a plan may rest on outdated reads. Its writes rank below those of clients, so the worst that it
+//! leaves is a difference from the source, which the next pass finds.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::types::content::SiblingKind;
+use crate::types::ids::{Dot, Tick, VersionId};
+use crate::types::import::{LINE, tick_of_date};
+use crate::types::lock::LOCK_HEADER;
+use crate::types::record::Record;
+use crate::wire::format::encoded::EncodedRecord;
+
+/// What a listing tells of a version or a marker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VersionSummary {
+    pub version: VersionId,
+    pub is_marker: bool,
+    pub etag: String,
+    pub size: u64,
+    /// Last-Modified, in Unix milliseconds.
+    pub date_ms: u64,
+}
+
+/// A version or a marker that this cluster shows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeldVersion {
+    pub summary: VersionSummary,
+    pub dot: Dot,
+    /// It has been locked or matched by a condition, so no copy may write it again (rules V7, V8).
+    pub is_fixed: bool,
+    /// Its metadata differs from the source's, which a listing does not show.
+    pub is_outdated: bool,
+}
+
+/// One step of a copy. `index` counts the source's versions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyStep {
+    /// Write the version, if [`admit_write`] agrees.
+    Write { index: usize, tick: Tick },
+    /// Remove the version, once the source has answered that it does not exist (rule M7).
+    Remove { version: VersionId, tick: Tick },
+    /// The id names other content here. It stays, and an operator is told (rule M5).
+    OtherContent { index: usize },
+    /// The version would have to be written again, but is fixed.
+    Fixed { index: usize },
+}
+
+/// Why a planned write is left out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unwritten {
+    /// A client has replaced, deleted or removed the version here.
+    ChangedHere,
+    /// Another copy has written it meanwhile.
+    Present,
+    /// A copy has removed it, and the source shows it again. A removal beats every write until it is collected.
+    AwaitsCollection,
+}
+
+/// Who answers a read of the current version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Authority {
+    /// A client's write is current.
+    Cluster,
+    /// No client has changed the key.
+    Source,
+    /// A client has removed a version, so neither side alone knows which one is current.
+    ClusterAfterCopy,
+}
+
+impl VersionSummary {
+    /// Whether both describe the same write. The id of the null version is reused, so its date counts, too. Some
+    /// answers of S3 give dates in whole seconds.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (self.version, self.is_marker, &self.etag, self.size)
+            == (other.version, other.is_marker, &other.etag, other.size)
+            && (!self.version.is_null() || self.date_ms / 1_000 == other.date_ms / 1_000)
+    }
+}
+
+impl HeldVersion {
+    /// `None` if the record shows neither a value nor a marker.
+    #[must_use]
+    pub fn of(record: &EncodedRecord) -> Option<Self> {
+        let (shown, version) = (record.shown()?, record.version());
+        let is_locked = shown.content.headers().any(|(name, _)| name == LOCK_HEADER);
+        Some(Self {
+            summary: VersionSummary {
+                version,
+                is_marker: shown.content.kind == SiblingKind::Marker,
+                etag: shown.content.etag.into(),
+                size: shown.content.size,
+                date_ms: shown.modified_ms(),
+            },
+            dot: shown.dot,
+            is_fixed: !version.is_null() && (is_locked || shown.content.revision.is_found),
+            is_outdated: false,
+        })
+    }
+}
+
+/// The steps that make the imported versions of a key equal to the source's, which are given oldest first.
+#[must_use]
+pub fn plan_copy(source: &[VersionSummary], held: &[HeldVersion]) -> Vec<CopyStep> {
+    let mut unlisted: BTreeMap<VersionId, &HeldVersion> = held.iter().map(|own| (own.summary.version, own)).collect();
+    let (mut steps, mut previous) = (Vec::new(), Tick(0));
+    for (index, theirs) in source.iter().enumerate() {
+        let mut tick = tick_of_date(theirs.date_ms).max(previous.next());
+        match unlisted.remove(&theirs.version) {
+            None => steps.push(CopyStep::Write { index, tick }),
+            Some(own) if !own.dot.is_imported() => continue,
+            Some(own) => {
+                let is_same = own.summary.is_same(theirs);
+                let refusal = match is_same {
+                    false if !theirs.version.is_null() => Some(CopyStep::OtherContent { index }),
+                    _ => own.is_fixed.then_some(CopyStep::Fixed { index }),
+                };
+                if is_same && !own.is_outdated && own.dot.tick > previous {
+                    tick = own.dot.tick;
+                } else if let Some(refusal) = refusal {
+                    steps.push(refusal);
+                    tick = own.dot.tick.max(previous);
+                } else {
+                    tick = tick.max(own.dot.tick.next());
+                    steps.push(CopyStep::Write { index, tick });
+                }
+            }
+        }
+        previous = tick;
+    }
+    let surplus = unlisted.into_values().filter(|own| own.dot.is_imported());
+    steps.extend(surplus.map(|own| CopyStep::Remove {
+        version: own.summary.version,
+        tick: own.dot.tick.next(),
+    }));
+    steps
+}
+
+/// Checks a planned write against the version's record, which also shows the deletions that listings hide. Returns
+/// the tick to write with.
+pub fn admit_write(record: &Record, theirs: &VersionSummary, planned: Tick) -> Result<Tick, Unwritten> {
+    if record.tick_max() >= LINE {
+        return Err(Unwritten::ChangedHere);
+    }
+    if record.is_tombstone() && !theirs.version.is_null() {
+        return Err(Unwritten::AwaitsCollection);
+    }
+    let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
+    match held {
+        Some(own) if own.summary.is_same(theirs) && own.dot.tick >= planned => Err(Unwritten::Present),
+        _ => Ok(planned.max(record.tick_max().next())),
+    }
+}
+
+/// Judges the record that a get of the current version has returned.
+#[must_use]
+pub fn authority(record: &Record, has_versions: bool) -> Authority {
+    let current = if has_versions { record.shown() } else { record.newest() };
+    match current {
+        Some(sibling) if !sibling.dot.is_imported() => Authority::Cluster,
+        _ if record.tick_max() >= LINE => Authority::ClusterAfterCopy,
+        _ => Authority::Source,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::ids::ActorId;
+    use crate::types::import::imported_dot;
+
+    fn at_source(id: u128, date_ms: u64) -> VersionSummary {
+        VersionSummary {
+            version: VersionId(id),
+            is_marker: false,
+            etag: "etag".into(),
+            size: 1,
+            date_ms,
+        }
+    }
+
+    fn held(id: u128, date_ms: u64, tick: u64) -> HeldVersion {
+        HeldVersion {
+            summary: at_source(id, date_ms),
+            dot: imported_dot(ActorId(1), Tick(tick)),
+            is_fixed: false,
+            is_outdated: false,
+        }
+    }
+
+    const fn write(index: usize, tick: u64) -> CopyStep {
+        CopyStep::Write {
+            index,
+            tick: Tick(tick),
+        }
+    }
+
+    #[test]
+    fn versions_keep_the_order_of_the_source_whatever_their_dates() {
+        let source = [at_source(1, 2), at_source(2, 2), at_source(3, 1)];
+        assert_eq!(
+            plan_copy(&source, &[]),
+            [write(0, 8_192), write(1, 8_193), write(2, 8_194)]
+        );
+        let copied = [held(1, 2, 8_192), held(2, 2, 8_193), held(3, 1, 8_194)];
+        assert_eq!(plan_copy(&source, &copied), []);
+    }
+
+    #[test]
+    fn a_version_that_appears_in_the_middle_lifts_the_later_ones_unless_they_are_fixed() {
+        let source = [at_source(1, 2), at_source(2, 2), at_source(3, 2)];
+        let mut copied = [held(1, 2, 8_192), held(3, 2, 8_193)];
+        assert_eq!(plan_copy(&source, &copied), [write(1, 8_193), write(2, 8_194)]);
+        copied[1].is_fixed = true;
+        assert_eq!(
+            plan_copy(&source, &copied),
+            [write(1, 8_193), CopyStep::Fixed { index: 2 }]
+        );
+    }
+
+    #[test]
+    fn only_the_null_version_can_get_other_content() {
+        for (id, step) in [(0, write(0, 9_001)), (1, CopyStep::OtherContent { index: 0 })] {
+            let changed = VersionSummary {
+                etag: "other".into(),
+                ..at_source(id, 1)
+            };
+            assert_eq!(plan_copy(&[changed], &[held(id, 2, 9_000)]), [step]);
+        }
+    }
+
+    #[test]
+    fn only_imported_versions_are_removed() {
+        let mut of_client = held(2, 1, LINE.0);
+        of_client.dot.life = LINE;
+        let (version, tick) = (VersionId(1), Tick(4_097));
+        assert_eq!(
+            plan_copy(&[], &[held(1, 1, 4_096), of_client]),
+            [CopyStep::Remove { version, tick }]
+        );
+    }
+}

@@ -1,0 +1,117 @@
+//! What an import stores: versions that keep their source's date and id, and rank below all that clients write
+//! (rules M1, M2, M5). So a copy may arrive late or twice.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::types::content::StoredBody;
+use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
+
+/// Imports take ticks below this one, which a clock showed in 1987. In a bucket with a source, clients' writes take
+/// ticks from here on (rule M1).
+pub const LINE: Tick = Tick(1 << 55);
+
+/// The life of every imported dot. A low tick alone would also match the writes of a node whose clock shows 1970.
+const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
+
+/// The ticks of one millisecond at the source, which order the versions that have the same date.
+const TICKS_PER_MS: u64 = 4_096;
+
+/// The latest date that has ticks of its own, in the year 2109. It leaves half of the ticks for raised ones.
+const DATE_MS_MAX: u64 = LINE.0 / TICKS_PER_MS / 2;
+
+/// Added to a context to say that a client has changed the key, where no dot of that change remains (rules M3, M6).
+pub const CLIENT_MARK: Dot = Dot {
+    actor: ActorId(0),
+    life: Tick(0),
+    tick: LINE,
+};
+
+/// Holds the id that a version had at its source, unless that is the text of its [`VersionId`] (rule M5).
+pub const ID_HEADER: &str = "holdfast-id";
+
+/// Whether a bucket is filled from a source. Its number is part of the format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ImportState {
+    #[default]
+    Never = 0,
+    Running = 1,
+    /// The bucket has no source any more, but may hold imported versions.
+    Finished = 2,
+}
+
+/// One write of a copy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ImportedVersion {
+    pub version: VersionId,
+    /// Below [`LINE`].
+    pub tick: Tick,
+    /// Last-Modified at the source, in Unix milliseconds.
+    pub date_ms: u64,
+    pub value: ImportedValue,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ImportedValue {
+    Object {
+        etag: String,
+        /// With the [`ID_HEADER`], and without the date.
+        headers: Vec<(String, String)>,
+        body: StoredBody,
+    },
+    Marker {
+        headers: Vec<(String, String)>,
+    },
+    /// The source no longer has the null version. Other versions are removed by a removal.
+    Deletion,
+}
+
+impl ImportedVersion {
+    /// Each attempt has chunks of its own, so it needs a dot of its own. Its request id serves as the actor.
+    #[must_use]
+    pub const fn dot(&self, request: RequestId) -> Dot {
+        imported_dot(ActorId(request.0 as u64), self.tick)
+    }
+
+    /// The request id that the sibling keeps. It is the same for all copies of one version, so the tags that a client
+    /// has given to one copy pass to the copy that replaces it (rule V6).
+    #[must_use]
+    pub fn sibling_request(&self) -> RequestId {
+        let etag = match &self.value {
+            ImportedValue::Object { etag, .. } => etag.as_bytes(),
+            ImportedValue::Marker { .. } | ImportedValue::Deletion => &[],
+        };
+        let second = (self.date_ms / 1_000).to_be_bytes();
+        RequestId(VersionId::of_bytes(&[&self.version.0.to_be_bytes()[..], &second, etag].concat()).0)
+    }
+}
+
+#[must_use]
+pub const fn imported_dot(actor: ActorId, tick: Tick) -> Dot {
+    Dot {
+        actor,
+        life: IMPORTED_LIFE,
+        tick,
+    }
+}
+
+/// The lowest tick of a version with this date at its source.
+#[must_use]
+pub fn tick_of_date(date_ms: u64) -> Tick {
+    Tick(date_ms.min(DATE_MS_MAX) * TICKS_PER_MS)
+}
+
+impl Dot {
+    #[must_use]
+    pub const fn is_imported(self) -> bool {
+        self.life.0 == IMPORTED_LIFE.0
+    }
+}
+
+impl VersionId {
+    /// The id here of a version that has this id at its source (rule M5).
+    #[must_use]
+    pub fn of_source(text: &str) -> Self {
+        Self::parse(text).unwrap_or_else(|| Self::of_bytes(text.as_bytes()))
+    }
+}
