@@ -41,7 +41,7 @@ pub(crate) const fn settings(w: u8) -> BucketSettings {
         sloppy: true,
         strict: false,
         versioning: Versioning::Off,
-        import: Default::default(),
+        import: holdfast_core::types::import::ImportState::Never,
     }
 }
 
