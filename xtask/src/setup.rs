@@ -85,6 +85,7 @@ pub fn run() -> Outcome {
     components()?;
     packages()?;
     promtool()?;
+    minio();
     if !answers("python3", PYTHON_PROBE) {
         return Ok(());
     }
@@ -180,6 +181,14 @@ fn promtool() -> Outcome {
     unpack()
         .or_else(|_| install(&[]).and_then(|()| unpack()))
         .map_err(|failure| StepFailure::new(failure.to_string(), "install by hand: promtool, a part of Prometheus"))
+}
+
+/// Installs the store that imports are tested against. Without it, pytest lists those tests as skipped.
+fn minio() {
+    let packages = include_str!("../../tests/imports/minio-packages.txt").trim();
+    if !answers("micromamba", &["--version"]) || from_conda_forge(packages, "bin/minio").is_err() {
+        println!("   Without micromamba and conda-forge, MinIO stays missing.");
+    }
 }
 
 /// Installs packages, separated by spaces, below `target/`, and returns a path within them.
