@@ -83,6 +83,13 @@ impl Problem {
         )
     }
 
+    pub(crate) fn invalid_version() -> Self {
+        Self::bad_request(
+            "version_id is neither 32 hex digits nor null",
+            "use an id from the list of the object's versions",
+        )
+    }
+
     pub(crate) fn not_implemented(what: &str) -> Self {
         Self::new(
             StatusCode::NOT_IMPLEMENTED,
@@ -293,6 +300,7 @@ impl From<OperationError> for Problem {
             E::Read(fault) => return Self::read_failed(&fault),
             E::Write(error) => return Self::write_failed(&error),
             E::Invalid(error) => return error.into(),
+            E::InvalidVersion(_) => return Self::invalid_version(),
             E::NoSuchBucket(name) => return Self::no_such_bucket(&name),
             E::NoSuchKey(key) => return Self::no_such_object(&key),
             E::DeleteMarker {

@@ -8,12 +8,12 @@ use holdfast_client::types::versions::{
     DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningJson, VersioningState, VersioningUpdate,
 };
 use holdfast_core::types::bucket::{Bucket, Versioning};
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{DefaultRetention, Lock, Retention, RetentionMode, RetentionPeriod};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::buckets::versioning::{self, change_versioning};
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days};
+use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
 use serde_json::Value;
 
@@ -195,7 +195,7 @@ pub(crate) struct LockTarget<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) bucket: &'a str,
     pub(crate) key: &'a str,
-    pub(crate) version: Option<VersionId>,
+    pub(crate) version: Option<&'a VersionName>,
 }
 
 /// A change of a lock, as a client has sent it. Exactly one of the first three fields must be set.
@@ -208,7 +208,7 @@ pub(crate) struct LockRequest {
 }
 
 impl LockTarget<'_> {
-    pub(crate) async fn read(self) -> ApiResult<(VersionId, Lock)> {
+    pub(crate) async fn read(self) -> ApiResult<(VersionName, Lock)> {
         let wanted = |action| WantedAction::on_object(action, self.key).at(self.version);
         let opened = self
             .backend
@@ -224,7 +224,7 @@ impl LockTarget<'_> {
 
     /// Returns the lock after the change. The part that the request did not set is included only if the client may read
     /// it.
-    pub(crate) async fn change(self, asked: LockRequest) -> ApiResult<(VersionId, Lock)> {
+    pub(crate) async fn change(self, asked: LockRequest) -> ApiResult<(VersionName, Lock)> {
         let action = match (asked.retention, asked.removes_retention, asked.legal_hold) {
             (Some(_), false, None) | (None, true, None) => "PutObjectRetention",
             (None, false, Some(_)) => "PutObjectLegalHold",
@@ -254,7 +254,7 @@ impl LockTarget<'_> {
             Some(is_on) => object.set_legal_hold(is_on).await?,
             None => object.set_retention(asked.retention, asked.asks_bypass).await?,
         };
-        let changed = self.backend.object(object.bucket, self.key).at(Some(version));
+        let changed = self.backend.object(object.bucket, self.key).named(Some(&version));
         let stored = changed
             .lock()
             .await

@@ -8,16 +8,18 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{Bucket, Versioning};
-use holdfast_core::types::ids::{Dot, VersionId};
+use holdfast_core::types::ids::Dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::object_headers::is_stored;
+use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
 
 use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
+use crate::version_names::own_name;
 
 /// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
 /// wasted on other keys.
@@ -47,7 +49,7 @@ impl<'a> KeyRange<'a> {
 #[derive(Clone, Debug)]
 pub struct HistoryEntry {
     pub key: String,
-    pub version: VersionId,
+    pub version: VersionName,
     pub dot: Dot,
     pub is_latest: bool,
     pub is_marker: bool,
@@ -111,7 +113,7 @@ impl KeyStates {
 /// An object that exists after an undelete.
 #[derive(Debug)]
 pub struct UndeletedObject {
-    pub version: VersionId,
+    pub version: VersionName,
     pub markers_removed: u64,
     /// The client may not remove markers, so the version was copied over them.
     pub is_copy: bool,
@@ -256,36 +258,36 @@ impl<'a> VersionHistory<'a> {
             let after = next.ok_or_else(|| OperationError::NoSuchKey(key.to_owned()))?;
             let page = history.page(after, SINGLE_KEY_ENTRIES).await?;
             let above = page.entries.iter().take_while(|entry| entry.is_marker);
-            markers.extend(above.map(|marker| marker.version));
+            markers.extend(above.map(|marker| marker.version.clone()));
             if let Some(entry) = page.entries.iter().find(|entry| !entry.is_marker) {
-                break entry.version;
+                break entry.version.clone();
             }
             next = page.next;
         };
         let mut undeleted = UndeletedObject {
-            version,
+            version: version.clone(),
             markers_removed: 0,
             is_copy: false,
         };
         // The top marker goes last, so the object stays deleted if a removal fails.
-        for marker in markers.iter().rev().copied().map(Some) {
+        for marker in markers.iter().rev().map(Some) {
             let bucket = match backend
                 .bucket(caller, bucket, WantedAction::delete(key).at(marker))
                 .await
             {
                 Err(OperationError::Denied(_)) if history.bucket.settings.versioning.is_enabled() => {
                     let bucket = backend
-                        .bucket_for_restore(caller, bucket, WantedAction::put(key), version)
+                        .bucket_for_restore(caller, bucket, WantedAction::put(key), &version)
                         .await?;
                     let object = backend.object(&bucket, key).by(caller);
                     let options = object.write_options(&caller.principal, "restore", None);
-                    undeleted.version = object.restore(caller, version, options).await?.outcome.version;
+                    undeleted.version = own_name(object.restore(caller, &version, options).await?.outcome.version);
                     undeleted.is_copy = true;
                     break;
                 }
                 judged => judged?,
             };
-            let object = backend.object(&bucket, key).at(marker).by(caller);
+            let object = backend.object(&bucket, key).named(marker).by(caller);
             object
                 .delete(object.write_options(&caller.principal, "delete", None))
                 .await?;
@@ -343,17 +345,19 @@ impl<'a> VersionHistory<'a> {
                     .update(b"\n");
             }
         }
-        let object = self.backend.object(&self.bucket, listed.key).at(Some(listed.version));
+        let version = listed.version_name();
+        let object = self.backend.object(&self.bucket, listed.key).named(Some(&version));
+        let lock = object.readable_part(self.caller, lock);
         HistoryEntry {
             key: listed.key.to_owned(),
-            version: listed.version,
+            version,
             dot: listed.rank.dot,
             is_latest: listed.is_latest,
             is_marker: listed.is_marker,
             modified_ms: listed.modified_ms,
             size: listed.content.size,
             etag: listed.content.etag.to_owned(),
-            lock: object.readable_part(self.caller, lock),
+            lock,
             metadata: metadata.finalize(),
         }
     }

@@ -12,6 +12,7 @@ pub mod dots;
 pub mod error;
 pub mod hidden_buckets;
 pub mod request_id;
+pub mod version_names;
 
 // Layer: this server, its share for each tenant, and the requests that it makes itself.
 pub mod certificate;

@@ -11,9 +11,11 @@ use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{Get, List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo, WantedBodies};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::model::versions::VersionName;
 
 use crate::dots::{dot_text, parse_dot};
 use crate::error::BackendResult;
+use crate::version_names::stored_name;
 
 /// The newest sibling of a listed key.
 pub struct ListedObject<'a> {
@@ -118,6 +120,12 @@ pub struct ListedVersion<'a> {
     pub is_marker: bool,
     pub modified_ms: u64,
     pub content: ContentView<'a>,
+}
+
+impl ListedVersion<'_> {
+    pub fn version_name(&self) -> VersionName {
+        stored_name(self.version, self.content.headers())
+    }
 }
 
 impl VersionPage {

@@ -89,6 +89,6 @@ export async function send(method, path, document, options = {}) {
 /** The URL from which page elements read an object. */
 export function previewOf(bucket, key, { sibling, versionId, download } = {}) {
   const path = `/console/preview/${encodeURIComponent(bucket)}/${segment(key)}`;
-  const query = [`token=${previewToken}`, sibling && `sibling=${sibling}`, versionId && `version_id=${versionId}`, download && "download"].filter(Boolean).join("&");
+  const query = [`token=${previewToken}`, sibling && `sibling=${sibling}`, versionId && `version_id=${encodeURIComponent(versionId)}`, download && "download"].filter(Boolean).join("&");
   return `${path}?${query}`;
 }

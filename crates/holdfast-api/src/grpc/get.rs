@@ -31,7 +31,8 @@ type Parts = BoxStream<'static, Result<v1::GetObjectResponse, Status>>;
 pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObjectRequest) -> Result<Parts, Status> {
     validate_key(&request.key)?;
     let sibling = sibling_of(request.sibling.as_deref())?;
-    let wanted = WantedAction::get(&request.key).at(version_of(request.version_id.as_deref())?);
+    let version = version_of(request.version_id.as_deref())?;
+    let wanted = WantedAction::get(&request.key).at(version.as_ref());
     let opened = backend
         .open_object(caller, &request.bucket, wanted)
         .await

@@ -12,6 +12,7 @@ use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::dot_text;
 use holdfast_objects::history::{KeyRange, VersionHistory};
+use holdfast_objects::version_names::record_name;
 use holdfast_proto::v1;
 use tonic::Status;
 
@@ -124,7 +125,9 @@ impl ListPager {
                     let Some(sibling) = record.visible() else { continue };
                     response.objects.push(v1::ListedObject {
                         key,
-                        version_id: has_versions.then(|| record.version().to_string()),
+                        version_id: record_name(&record)
+                            .filter(|_| has_versions)
+                            .map(|name| name.to_string()),
                         size: sibling.content.size,
                         etag: sibling.content.etag.clone(),
                         modified: Some(messages::time(sibling.modified_ms())),

@@ -113,7 +113,7 @@ pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteO
     v1::WriteOutcome {
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
-        version_id: object.shown_version(outcome.version).map(|id| id.to_string()),
+        version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
         modified: Some(time(outcome.dot.tick.millis())),

@@ -57,7 +57,8 @@ impl Objects for Service {
 
 async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest) -> ApiResult<v1::Found> {
     validate_key(&request.key)?;
-    let wanted = WantedAction::get(&request.key).at(version_of(request.version_id.as_deref())?);
+    let version = version_of(request.version_id.as_deref())?;
+    let wanted = WantedAction::get(&request.key).at(version.as_ref());
     let opened = backend.open_object(caller, &request.bucket, wanted).await?;
     let object = opened.object();
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
@@ -78,10 +79,10 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     };
     let version = version_of(request.version_id.as_deref())?;
     let wanted = WantedAction::delete(&request.key)
-        .at(version)
+        .at(version.as_ref())
         .with_conditions(&conditions);
     let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
-    let object = backend.object(&bucket, &request.key).at(version).by(caller);
+    let object = backend.object(&bucket, &request.key).named(version.as_ref()).by(caller);
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, VersioningState, VersioningUpdate};
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
 use holdfast_proto::v1;
 use holdfast_proto::v1::versions_server::Versions;
+use holdfast_s3::model::versions::VersionName;
 use tonic::{Request, Response, Status};
 
 use super::caller_of;
@@ -78,13 +78,15 @@ impl Versions for Service {
 
     async fn get_lock(&self, request: Request<v1::GetLockRequest>) -> Result<Response<v1::VersionLock>, Status> {
         let (caller, request) = (caller_of(&request)?, request.into_inner());
-        let target = self.target(&caller, &request.bucket, &request.key, request.version_id.as_deref())?;
+        let version = version_of(request.version_id.as_deref())?;
+        let target = self.target(&caller, &request.bucket, &request.key, version.as_ref())?;
         Ok(Response::new(lock(target.read().await?)))
     }
 
     async fn set_lock(&self, request: Request<v1::SetLockRequest>) -> Result<Response<v1::VersionLock>, Status> {
         let (caller, request) = (caller_of(&request)?, request.into_inner());
-        let target = self.target(&caller, &request.bucket, &request.key, request.version_id.as_deref())?;
+        let version = version_of(request.version_id.as_deref())?;
+        let target = self.target(&caller, &request.bucket, &request.key, version.as_ref())?;
         let asked = LockRequest {
             retention: request.retention.map(retention_of).transpose()?,
             removes_retention: request.remove_retention,
@@ -102,7 +104,7 @@ impl Service {
         caller: &'a Caller,
         bucket: &'a str,
         key: &'a str,
-        version: Option<&str>,
+        version: Option<&'a VersionName>,
     ) -> ApiResult<LockTarget<'a>> {
         validate_key(key)?;
         Ok(LockTarget {
@@ -110,7 +112,7 @@ impl Service {
             caller,
             bucket,
             key,
-            version: version_of(version)?,
+            version,
         })
     }
 }
@@ -171,7 +173,7 @@ fn retention(retention: Retention) -> v1::Retention {
     }
 }
 
-fn lock((version, lock): (VersionId, Lock)) -> v1::VersionLock {
+fn lock((version, lock): (VersionName, Lock)) -> v1::VersionLock {
     v1::VersionLock {
         version_id: version.to_string(),
         retention: lock.retention.map(retention),
@@ -220,7 +222,7 @@ fn listed_version(entry: HistoryEntry) -> v1::ListedVersion {
 
 async fn restore(backend: &Backend, caller: &Caller, request: &v1::RestoreRequest) -> ApiResult<v1::WriteOutcome> {
     validate_key(&request.key)?;
-    let version = named_version(&request.version_id)?;
+    let version = &named_version(&request.version_id)?;
     let bucket = backend
         .bucket_for_restore(caller, &request.bucket, WantedAction::put(&request.key), version)
         .await?;

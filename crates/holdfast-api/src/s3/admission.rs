@@ -6,13 +6,13 @@
 
 use std::net::IpAddr;
 
-use holdfast_core::types::ids::VersionId;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
 use holdfast_objects::access::{Caller, RequestSource, RightsDependOn, WantedAction};
 use holdfast_objects::error::OperationError;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::error::S3Result;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::table::{EXPECTED_OWNER, OperationRow};
 use holdfast_s3::policy::action_of;
@@ -156,13 +156,13 @@ impl S3App {
 
     async fn admit(&self, row: &OperationRow, caller: &Caller, request: &S3Head) -> S3Result<()> {
         let headers = &request.head.headers;
-        let version = request.version()?.map(|name| VersionId(name.0));
+        let version = request.version()?;
         let wanted = WantedAction {
             headers: Some(headers),
             expected_owner: headers.get(EXPECTED_OWNER).map(|id| id.to_str().unwrap_or_default()),
             continues_upload: request.parameter("uploadId").is_some(),
             creates_object: !matches!(row.name, "CreateMultipartUpload" | "UploadPart" | "UploadPartCopy"),
-            ..WantedAction::on_object(action_of(row.name), &request.key).at(version)
+            ..WantedAction::on_object(action_of(row.name), &request.key).at(version.as_ref())
         };
         let depends_on = match row.name {
             "DeleteObjects" | "PutObjectTagging" | "PutBucketTagging" | "PutObjectAcl" | "PutBucketAcl"
@@ -175,7 +175,7 @@ impl S3App {
         match admit(wanted).await {
             // The body may name versions, and deleting those needs `DeleteObjectVersion` instead of `DeleteObject`.
             Err(denied @ OperationError::Denied(_)) if row.name == "DeleteObjects" => {
-                Ok(admit(wanted.at(Some(VersionId::NULL))).await.map_err(|_| denied)?)
+                Ok(admit(wanted.at(Some(&VersionName::NULL))).await.map_err(|_| denied)?)
             }
             judged => Ok(judged?),
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::future::BoxFuture;
-use holdfast_core::types::ids::VersionId;
 use holdfast_objects::access::{Caller, OpenObject, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, lock_of};
 use holdfast_objects::operations::ObjectRef;
@@ -13,6 +12,7 @@ use holdfast_s3::error::{S3Error, S3Result};
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::lock::ObjectLock;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::table::EXPECTED_OWNER;
@@ -29,7 +29,7 @@ pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) encryption: Option<Encryption>,
     /// The version of the object that the request names.
-    pub(super) version: Option<VersionId>,
+    pub(super) version: Option<VersionName>,
     /// The action that policies must allow.
     pub(super) action: &'static str,
 }
@@ -93,7 +93,7 @@ impl Call {
     pub(super) async fn open<'a>(&'a self, wanted: WantedAction<'a>) -> S3Result<OpenObject<'a>> {
         let backend = &self.app.backend;
         let opened = backend.open_object(&self.caller, &self.request.bucket, wanted).await?;
-        match self.version {
+        match &self.version {
             Some(id) if !id.is_null() && !opened.bucket.settings.versioning.has_versions() => {
                 Err(S3Error::invalid_version(id))
             }
@@ -129,7 +129,7 @@ impl Call {
         WantedAction {
             headers: Some(headers),
             expected_owner: headers.get(EXPECTED_OWNER).map(|id| id.to_str().unwrap_or_default()),
-            ..WantedAction::on_object(self.action, &self.request.key).at(self.version)
+            ..WantedAction::on_object(self.action, &self.request.key).at(self.version.as_ref())
         }
     }
 

@@ -11,7 +11,6 @@ use holdfast_objects::listing::{VersionPosition, VersionQuery, page_of_versions}
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::model::multipart::UploadName;
-use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::listings::{ObjectsQuery, PartsQuery, UploadsQuery};
 use holdfast_s3::response::S3Response;
 use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSummary, VersionSummary};
@@ -81,7 +80,7 @@ impl Call {
         let found = found.map_err(OperationError::Read)?;
         let entries = found.versions().map(|listed| ObjectSummary {
             version: Some(VersionSummary {
-                name: VersionName(listed.version.0),
+                name: listed.version_name(),
                 is_latest: listed.is_latest,
                 is_marker: listed.is_marker,
             }),

@@ -27,7 +27,6 @@ mod website;
 use std::sync::Arc;
 
 use axum::body::Body;
-use holdfast_core::types::ids::VersionId;
 use holdfast_objects::access::{Authenticator, RequestSource};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::request_id;
@@ -227,7 +226,7 @@ impl S3App {
         }
         let call = Call {
             encryption,
-            version: request.version()?.map(|name| VersionId(name.0)),
+            version: request.version()?,
             app: Arc::clone(self),
             request,
             caller,

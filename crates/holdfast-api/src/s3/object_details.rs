@@ -11,6 +11,7 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::attributes::{Attributes, shown_encryption};
 use holdfast_objects::configurations::BucketFeature;
 use holdfast_objects::operations::{CommittedObject, ObjectRef};
+use holdfast_objects::version_names::own_name;
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::model::encryption::{CONTEXT_HEADER, CUSTOMER_MD5_HEADER};
@@ -107,20 +108,20 @@ impl Call {
 }
 
 /// `version` is `None` in a bucket that never had versioning.
-pub(super) fn with_version<B>(version: Option<VersionId>, mut response: Response<B>) -> Response<B> {
+pub(super) fn with_version<B>(version: Option<VersionName>, mut response: Response<B>) -> Response<B> {
     if let Some(version) = version {
-        VersionName(version.0).write_response(response.headers_mut());
+        version.write_response(response.headers_mut());
     }
     response
 }
 
 /// AWS returns no version id for an upload into a suspended bucket, although it does for a copy.
 pub(super) fn with_uploaded_version(version: Option<VersionId>, response: S3Response) -> S3Response {
-    with_version(version.filter(|id| !id.is_null()), response)
+    with_version(version.filter(|id| !id.is_null()).map(own_name), response)
 }
 
 /// AWS omits the source's version id if the source is the null version.
-pub(super) fn with_source_version(version: Option<VersionId>, mut response: S3Response) -> S3Response {
+pub(super) fn with_source_version(version: Option<VersionName>, mut response: S3Response) -> S3Response {
     if let Some(version) = version.filter(|id| !id.is_null()) {
         headers::set(response.headers_mut(), SOURCE_VERSION_HEADER, version.to_string());
     }

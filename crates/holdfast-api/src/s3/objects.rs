@@ -2,13 +2,13 @@
 
 use axum::body::Body;
 use holdfast_core::types::bucket::{Bucket, Versioning};
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::attributes::{StoredHeaders, s3_lock};
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::operations::{CommittedObject, DeletedObject, FoundObject, ObjectRef};
 use holdfast_objects::records::WriteOptions;
+use holdfast_objects::version_names::{is_possible, own_name};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::{S3Error, S3Result};
@@ -17,7 +17,7 @@ use holdfast_s3::model::checksum::Checksum;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::{DELETE_MARKER_HEADER, VersionName};
 use holdfast_s3::model::write_conditions::WriteConditions;
-use holdfast_s3::operation::documents::{DeleteEntry, DeleteList};
+use holdfast_s3::operation::documents::DeleteList;
 use holdfast_s3::operation::objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
@@ -48,7 +48,7 @@ impl Call {
             let lock = object.readable_part(&self.caller, found.sibling.content.lock());
             s3_lock(lock).write_response(response.headers_mut());
         }
-        Ok(with_version(object.shown_version(found.version), response))
+        Ok(with_version(object.shown_name(found.version_name()), response))
     }
 
     pub(super) async fn put_object(
@@ -102,8 +102,8 @@ impl Call {
         let written = object
             .copy(&self.caller, self.wanted(), &source, changes, options)
             .await?;
-        let response = with_version(written.version, object_result(&written).copied());
-        let response = with_source_version(written.source_version, response);
+        let response = with_version(written.version.map(own_name), object_result(&written).copied());
+        let response = with_source_version(written.source_version.clone(), response);
         Ok(self.add_write_headers(object, &written, response).await)
     }
 
@@ -112,14 +112,14 @@ impl Call {
         let (object, with_parts) = (self.object(&opened), query.wants("ObjectParts"));
         let found = object.unlock(object.get(wanted(with_parts)).await?).await?;
         let response = describe(&found, with_parts)?.attributes(&query)?;
-        Ok(with_version(object.shown_version(found.version), response))
+        Ok(with_version(object.shown_name(found.version_name()), response))
     }
 
     pub(super) async fn object_tags(&self) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let object = self.object(&opened);
         let (version, tags) = object.tags().await?;
-        Ok(with_version(object.shown_version(version), tags.response()))
+        Ok(with_version(object.shown_name(version), tags.response()))
     }
 
     /// Replaces the object's tags. `None` deletes them.
@@ -132,7 +132,7 @@ impl Call {
         let object = self.object(&opened);
         let version = object.set_tags(tags.clone()).await?;
         let status = tags.as_ref().map_or(StatusCode::NO_CONTENT, |_| StatusCode::OK);
-        Ok(with_version(object.shown_version(version), empty(status)))
+        Ok(with_version(object.shown_name(version), empty(status)))
     }
 
     pub(super) async fn delete_object(&self, conditions: WriteConditions) -> S3Result<S3Response> {
@@ -154,11 +154,10 @@ impl Call {
 
     pub(super) async fn delete_many(&self, mut list: DeleteList) -> S3Result<S3Response> {
         let backend = &self.app.backend;
-        let version_of = |entry: &DeleteEntry| entry.version.map(|name| VersionId(name.0));
         let keys: Vec<_> = list
             .entries
             .iter()
-            .map(|entry| (entry.key.as_str(), version_of(entry), &entry.conditions))
+            .map(|entry| (entry.key.as_str(), entry.version.as_ref(), &entry.conditions))
             .collect();
         let (bucket, judged) = backend
             .bucket_for_deletions(&self.caller, &self.request.bucket, self.wanted(), &keys)
@@ -166,7 +165,9 @@ impl Call {
         let bucket: &Bucket = &bucket;
         let asks_bypass = self.deletion_asks_bypass(bucket)?;
         for (entry, judged) in list.entries.iter_mut().zip(judged) {
-            let unknown = version_of(entry).filter(|id| !id.is_null() && !bucket.settings.versioning.has_versions());
+            let has_versions = bucket.settings.versioning.has_versions();
+            let can_exist = |name: &VersionName| name.is_null() || has_versions && is_possible(name, Some(bucket));
+            let unknown = entry.version.as_ref().filter(|name| !can_exist(name));
             let unknown = unknown.map(|id| S3Error::no_such_version(&entry.key, id));
             entry.error = judged.err().map(Into::into).or(entry.error.take()).or(unknown);
         }
@@ -182,7 +183,7 @@ impl Call {
             let options = self.write_options(backend.object(bucket, &entry.key), operation, entry.conditions.clone());
             (
                 entry.key.clone(),
-                version_of(entry),
+                entry.version.clone(),
                 WriteOptions { asks_bypass, ..options },
             )
         });
@@ -190,10 +191,9 @@ impl Call {
         for (result, entry) in results.into_iter().zip(accepted) {
             match deleted(result, &entry.conditions) {
                 Ok(deleted) => {
-                    let marker = deleted
+                    entry.marker = deleted
                         .filter(|deleted| deleted.is_marker)
                         .and_then(|deleted| deleted.version);
-                    entry.marker = marker.map(|id| VersionName(id.0));
                 }
                 Err(error) => {
                     entry.error = Some(errors::retry_conflict(

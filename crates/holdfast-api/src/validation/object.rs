@@ -2,14 +2,15 @@
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX, VersionId};
+use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::parse_dot;
 use holdfast_objects::history::KeyRange;
 use holdfast_objects::listing::VersionPosition;
-use holdfast_objects::operations::{ObjectRef, parse_version};
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::digests::{DeclaredDigests, declared_checksum};
+use holdfast_s3::model::versions::VersionName;
 use http::header::HeaderMap;
 
 use crate::problem::Problem;
@@ -72,16 +73,11 @@ pub(crate) async fn context_of(object: ObjectRef<'_>, token: Option<&str>) -> Re
 }
 
 /// Decodes the id of a version.
-pub(crate) fn named_version(text: &str) -> Result<VersionId, Problem> {
-    parse_version(text).map_err(|_| {
-        Problem::bad_request(
-            "version_id is neither 32 hex digits nor null",
-            "use an id from the list of the object's versions",
-        )
-    })
+pub(crate) fn named_version(text: &str) -> Result<VersionName, Problem> {
+    VersionName::parse(text).map_err(|_| Problem::invalid_version())
 }
 
-pub(crate) fn version_of(text: Option<&str>) -> Result<Option<VersionId>, Problem> {
+pub(crate) fn version_of(text: Option<&str>) -> Result<Option<VersionName>, Problem> {
     text.map(named_version).transpose()
 }
 

@@ -202,6 +202,10 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
             format!("list its versions with `holdfast history {}`", quote(&at)),
         )
         .kind(ErrorKind::NotFound),
+        "InvalidArgument" if message == "Invalid version id specified" => Error::usage(
+            "a version id is 32 hex digits or null, unless the version was imported",
+            "list the versions with `holdfast history hf://BUCKET/KEY`",
+        ),
         "NoSuchKey" | "NotFound" if call.key.is_some() => Error::new(
             format!("{at} does not exist"),
             format!("list the objects of the bucket with `holdfast ls hf://{bucket}/`"),

@@ -115,7 +115,7 @@ pub struct VersioningUpdate {
 pub struct ListedVersionJson {
     #[cfg_attr(feature = "openapi", schema(example = "cat.jpg"))]
     pub key: String,
-    /// 32 hex digits, or `null` for what was written without versioning
+    /// 32 hex digits, or `null` for what was written without versioning. An imported version keeps its id
     pub version_id: String,
     /// Whether it is the current version of its key
     pub latest: bool,

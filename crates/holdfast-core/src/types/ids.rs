@@ -83,6 +83,9 @@ impl VersionId {
     /// The null version: the record that a key has in any bucket (rule V4).
     pub const NULL: Self = Self(0);
 
+    /// The first 32 bits of all foreign ids, and of no other. The value is arbitrary, but part of the format.
+    const FOREIGN_PREFIX: u128 = 0x1d7e_c5a9;
+
     #[must_use]
     pub const fn is_null(self) -> bool {
         self.0 == 0
@@ -94,14 +97,26 @@ impl VersionId {
         Self::of_bytes(&[&upload.0.to_be_bytes(), etag.as_bytes()].concat())
     }
 
-    /// A hash of what identifies a write. It is never the null version.
+    /// A hash of what identifies a write. It is never the null version, nor the id that stands for another store's.
     pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
         let hash = blake3::hash(bytes);
-        Self(
-            hash.as_bytes()
-                .first_chunk()
-                .map_or(1, |first| u128::from_be_bytes(*first).max(1)),
-        )
+        let number = hash
+            .as_bytes()
+            .first_chunk()
+            .map_or(1, |first| u128::from_be_bytes(*first).max(1));
+        let id = Self(number);
+        if id.is_foreign() { Self(!number) } else { id }
+    }
+
+    /// The id that stands for another store's id (rule M5).
+    pub(crate) fn foreign(text: &str) -> Self {
+        Self((Self::FOREIGN_PREFIX << 96) | (Self::of_bytes(text.as_bytes()).0 >> 32))
+    }
+
+    /// Whether this id stands for another store's id. Clients know the version only by that one.
+    #[must_use]
+    pub const fn is_foreign(self) -> bool {
+        self.0 >> 96 == Self::FOREIGN_PREFIX
     }
 
     /// Reads `null` or 32 hex digits.

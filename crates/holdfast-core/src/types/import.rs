@@ -1,7 +1,7 @@
 //! What an import stores: versions that keep their source's date and id, and rank below all that clients write
 //! (rules M1, M2, M5). So a copy may arrive late or twice.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::types::content::StoredBody;
@@ -109,9 +109,11 @@ impl Dot {
 }
 
 impl VersionId {
-    /// The id here of a version that has this id at its source (rule M5).
+    /// The id here of a version that has this id at its source (rule M5). The hex digits of a foreign id are hashed
+    /// again. Otherwise they would be a second spelling, which evades a policy's condition on the first.
     #[must_use]
     pub fn of_source(text: &str) -> Self {
-        Self::parse(text).unwrap_or_else(|| Self::of_bytes(text.as_bytes()))
+        let own = Self::parse(text).filter(|id| !id.is_foreign() && id.to_string() == text);
+        own.unwrap_or_else(|| Self::foreign(text))
     }
 }

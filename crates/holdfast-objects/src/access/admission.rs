@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::VersionId;
 use holdfast_s3::model::acl::AclPermission;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
 use super::authentication::ADMIN;
@@ -43,7 +43,7 @@ impl Backend {
                 let could_allow =
                     |wanted: WantedAction<'_>| self.could_allow(caller, name, bucket, wanted.in_bucket(bucket));
                 // The body of a batch may name versions, and those need the version-specific action.
-                let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(VersionId::NULL)));
+                let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(&VersionName::NULL)));
                 if is_possible { Ok(()) } else { Err(denied) }
             }
             judged => judged,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AccessKey, Bucket};
-use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::lock::Lock;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
@@ -21,7 +21,8 @@ use http::{HeaderMap, HeaderValue};
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
 use crate::attributes::{Attributes, s3_lock};
-use crate::error::OperationError;
+use crate::error::{BackendResult, OperationError};
+use crate::version_names::is_possible;
 
 /// The client of a request.
 #[derive(Clone, Default, Debug)]
@@ -110,7 +111,7 @@ pub struct WantedAction<'a> {
     /// As policies name it, without `s3:`. For a version it is still the plain action, such as `GetObject`.
     pub action: &'static str,
     /// The version that the request names.
-    pub version: Option<VersionId>,
+    pub version: Option<&'a VersionName>,
     /// The lock that it sets, unless that is in `headers`.
     pub lock: Option<&'a Lock>,
     /// Empty for an action on the bucket itself.
@@ -208,8 +209,15 @@ impl<'a> WantedAction<'a> {
         }
     }
 
-    pub const fn at(self, version: Option<VersionId>) -> Self {
+    pub const fn at(self, version: Option<&'a VersionName>) -> Self {
         Self { version, ..self }
+    }
+
+    pub(crate) fn check_version(&self, bucket: Option<&Bucket>) -> BackendResult<()> {
+        match self.version {
+            Some(name) if !is_possible(name, bucket) => Err(OperationError::InvalidVersion(name.to_string())),
+            _ => Ok(()),
+        }
     }
 
     /// In a bucket that never had versioning, requests are authorized by the plain actions alone.
@@ -293,7 +301,7 @@ impl Caller {
             request_tags: wanted.request_tags,
             object_tags: wanted.object_tags,
             action: wanted.judged_action(),
-            version: wanted.version.map(|version| VersionName(version.0)),
+            version: wanted.version,
             lock: lock.map(s3_lock),
             resource,
             listing: wanted.listing,

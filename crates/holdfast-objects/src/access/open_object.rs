@@ -6,19 +6,20 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::{Dot, VersionId};
+use holdfast_core::types::ids::Dot;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
 use super::rights::{Ruling, ownership_of};
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::records::{RecordRef, named_version};
+use crate::records::{RecordRef, is_shown};
 
 /// The actions that read their object before they do anything. As in AWS, the object's existing tags do not count
 /// for a put or a deletion.
@@ -36,7 +37,7 @@ pub struct OpenObject<'a> {
     pub bucket: Arc<Bucket>,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
-    pub(crate) version: Option<VersionId>,
+    pub(crate) version: Option<&'a VersionName>,
     pub(crate) pending: Option<Box<PendingRuling<'a>>>,
 }
 
@@ -61,7 +62,7 @@ impl OpenObject<'_> {
     pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<Arc<Bucket>> {
         if let Some(pending) = &self.pending {
             let shown = sibling.map_or(ShownSiblings::Newest, ShownSiblings::One);
-            let record = RecordRef::new(self.backend, &self.bucket, self.key).at(self.version);
+            let record = RecordRef::new(self.backend, &self.bucket, self.key).named(self.version);
             pending.read(record, None, WantedBodies::None, shown).await?;
         }
         Ok(self.bucket)
@@ -77,6 +78,7 @@ impl Backend {
         wanted: WantedAction<'a>,
     ) -> BackendResult<OpenObject<'a>> {
         let bucket = self.unjudged_bucket(caller, name).await?;
+        wanted.check_version(bucket.as_deref())?;
         let (version, wanted) = (wanted.version, wanted.in_bucket(bucket.as_deref()));
         let has_acls = bucket
             .as_ref()
@@ -124,8 +126,11 @@ impl Backend {
 }
 
 /// Refuses an id in a bucket that never had versioning, as AWS does.
-pub(crate) fn checked_version(bucket: &Bucket, version: Option<VersionId>) -> BackendResult<Option<VersionId>> {
-    match named_version(bucket, version) {
+pub(crate) fn checked_version<'a>(
+    bucket: &Bucket,
+    version: Option<&'a VersionName>,
+) -> BackendResult<Option<&'a VersionName>> {
+    match version.filter(|name| is_shown(bucket, name)) {
         Some(version) if !bucket.settings.versioning.has_versions() => {
             let error = InvalidArgument.because("Invalid version id specified: the bucket has never had versioning.");
             Err(error

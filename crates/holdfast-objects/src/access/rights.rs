@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
-use holdfast_core::types::ids::VersionId;
 use holdfast_s3::error::ErrorCode;
 use holdfast_s3::model::acl::{Acl, AclClient, AclPermission, ObjectOwnership};
 use holdfast_s3::model::names::ACCOUNT;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
@@ -27,6 +27,7 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::{QUEUE_BUCKET, SIDE_BUCKET};
 use crate::records::RecordRef;
+use crate::version_names::is_possible;
 
 /// Owners that one multi-delete reads at a time: enough to hide the latency of other members.
 const OWNER_READS_MAX: usize = 32;
@@ -117,6 +118,7 @@ impl Backend {
     /// [`Self::open_object`] is for that.
     pub async fn bucket(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> BackendResult<Arc<Bucket>> {
         let bucket = self.unjudged_bucket(caller, name).await?;
+        wanted.check_version(bucket.as_deref())?;
         let facts = self.write_facts(caller, bucket.as_deref(), wanted).await?;
         let ruling = self.authorize(caller, name, bucket.as_deref(), wanted.knowing(facts.as_deref()))?;
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
@@ -169,11 +171,12 @@ impl Backend {
         caller: &Caller,
         name: &str,
         wanted: WantedAction<'_>,
-        keys: &[(&str, Option<VersionId>, &WriteConditions)],
+        keys: &[(&str, Option<&VersionName>, &WriteConditions)],
     ) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
         let bucket = self.unjudged_bucket(caller, name).await?;
         let (mut judged, mut resumed) = (Vec::with_capacity(keys.len()), Instant::now());
         for &(key, version, conditions) in keys {
+            let version = version.filter(|name| is_possible(name, bucket.as_deref()));
             let wanted = WantedAction { key, ..wanted }.at(version).with_conditions(conditions);
             let ruling = self.authorize(caller, name, bucket.as_deref(), wanted);
             if ruling.is_err() {

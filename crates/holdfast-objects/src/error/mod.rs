@@ -7,7 +7,6 @@ mod s3;
 pub use request::{RequestError, RequestResult};
 pub use s3::CONTENDED_MESSAGE;
 
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_s3::error::S3Error;
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_BYTES_MIN};
@@ -41,12 +40,15 @@ pub enum OperationError {
     #[error("the object {0} does not exist")]
     NoSuchKey(String),
     #[error("the object {key} has no version {version}")]
-    NoSuchVersion { key: String, version: VersionId },
+    NoSuchVersion { key: String, version: String },
+    /// The text is another store's version id, and the bucket was not imported.
+    #[error("the version id {0} is neither 32 hex digits nor null")]
+    InvalidVersion(String),
     /// The request has met a delete marker: as the current version, or by its id if `is_named`.
     #[error("version {version} of the object {key} is a delete marker")]
     DeleteMarker {
         key: String,
-        version: VersionId,
+        version: String,
         modified_ms: u64,
         is_named: bool,
     },

@@ -31,6 +31,7 @@ impl From<OperationError> for S3Error {
                     .with("BucketName", name);
             }
             E::NoSuchKey(key) => return NoSuchKey.because("The specified key does not exist.").with("Key", key),
+            E::InvalidVersion(version) => return Self::invalid_version(version),
             E::NoSuchVersion { key, version } => return Self::no_such_version(&key, version),
             E::DeleteMarker {
                 version,

@@ -34,7 +34,8 @@ use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::QUEUE_BUCKET;
 use crate::listing::{page_of_keys, visible_in};
-use crate::records::{RecordRef, WriteOptions, shown_version};
+use crate::records::{RecordRef, WriteOptions, is_shown};
+use crate::version_names::sibling_name;
 use rules::sends_minio_form;
 
 pub struct QueuedEvent {
@@ -153,7 +154,8 @@ impl ObjectEvents<'_> {
         sibling: &Sibling,
     ) -> BackendResult<()> {
         let content = Some((sibling.content.size, sibling.content.etag.as_str()));
-        self.announce(name, sibling.dot.tick, version, content).await
+        self.announce(name, sibling.dot.tick, &sibling_name(version, sibling), content)
+            .await
     }
 
     /// Queues an event for each webhook that wants it. `content` is size and ETag.
@@ -161,7 +163,7 @@ impl ObjectEvents<'_> {
         self,
         name: EventName,
         tick: Tick,
-        version: VersionId,
+        version: &VersionName,
         content: Option<(u64, &str)>,
     ) -> BackendResult<()> {
         if !BucketFeature::Events.is_in(self.bucket) {
@@ -193,7 +195,7 @@ impl ObjectEvents<'_> {
         rule: &NotificationRule,
         name: EventName,
         tick: Tick,
-        version: VersionId,
+        version: &VersionName,
         content: Option<(u64, &str)>,
     ) -> BackendResult<()> {
         let Self {
@@ -225,7 +227,7 @@ impl ObjectEvents<'_> {
             owner: backend.owner_id(&bucket.access.ownership),
             key,
             content,
-            version: shown_version(bucket, version).map(|version| VersionName(version.0)),
+            version: is_shown(bucket, version).then_some(version),
             sequence: tick.0,
         });
         let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -23,6 +22,7 @@ use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::multipart::UploadName;
 use holdfast_s3::model::preconditions::PreconditionResult;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 use http_body_util::BodyDataStream;
 
@@ -32,7 +32,7 @@ use crate::attributes::{self, StoredHeaders};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::IncomingBody;
-use crate::records::{WriteOptions, shown_version};
+use crate::records::{WriteOptions, is_shown};
 
 impl ObjectRef<'_> {
     /// Creates or replaces this object with a copy.
@@ -117,7 +117,7 @@ impl ObjectRef<'_> {
         caller: &Caller,
         from: &CopyFrom,
         range: Option<Range<u64>>,
-    ) -> BackendResult<(UploadPart, Option<VersionId>)> {
+    ) -> BackendResult<(UploadPart, Option<VersionName>)> {
         let (source, _) = SourceObject::find(self.backend, caller, from, false).await?;
         let range = range.unwrap_or(0..source.found.sibling.content.size);
         let body = source.body(range, DeclaredDigests::default()).await?;
@@ -146,7 +146,7 @@ impl<'a> SourceObject<'a> {
     ) -> BackendResult<(Self, Option<Tags>)> {
         let wanted = WantedAction {
             expected_owner: from.expected_owner.as_deref(),
-            ..WantedAction::get(&from.key).at(from.version.map(|name| VersionId(name.0)))
+            ..WantedAction::get(&from.key).at(from.version.as_ref())
         };
         let encryption = from.encryption.as_ref();
         let (source, tags) = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await?;
@@ -187,8 +187,8 @@ impl<'a> SourceObject<'a> {
         Ok((source, tags))
     }
 
-    fn version(&self) -> Option<VersionId> {
-        shown_version(&self.bucket, self.found.version)
+    fn version(&self) -> Option<VersionName> {
+        Some(self.found.version_name()).filter(|name| is_shown(&self.bucket, name))
     }
 
     pub(super) async fn body(&self, range: Range<u64>, declared: DeclaredDigests) -> BackendResult<SourceBody> {

@@ -3,9 +3,9 @@
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{PutOutcome, PutValue, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::access::Caller;
@@ -15,6 +15,7 @@ use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
 use crate::records::WriteOptions;
 use crate::request_id;
+use crate::version_names::own_name;
 
 /// Concurrent deletions of one request: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 64;
@@ -26,33 +27,39 @@ const CONCURRENT_SHARED_MAX: usize = 4;
 pub struct DeletedObject {
     pub outcome: PutOutcome,
     /// The new marker, or the version that was removed. `None` in a bucket that never had versioning.
-    pub version: Option<VersionId>,
+    pub version: Option<VersionName>,
     pub is_marker: bool,
 }
 
 impl ObjectRef<'_> {
     pub async fn delete(self, options: WriteOptions) -> BackendResult<DeletedObject> {
-        if let Some(version) = checked_version(self.bucket, self.version)? {
-            return Box::pin(self.remove(version, options)).await;
+        if let Some(name) = checked_version(self.bucket, self.version_name().as_ref())? {
+            return Box::pin(self.remove(name, options)).await;
         }
         let event = |is_marker| if is_marker { EventName::MARK } else { EventName::DELETE };
         let has_versions = self.bucket.settings.versioning.has_versions();
         self.events().require_room(event(has_versions)).await?;
         let outcome = self.write(PutValue::Deletion, options).await?;
-        let version = self.shown_version(outcome.version);
+        let version = self.written_name(&outcome);
         self.log_deletion();
         self.events()
-            .announce(event(version.is_some()), outcome.dot.tick, outcome.version, None)
+            .announce(
+                event(version.is_some()),
+                outcome.dot.tick,
+                &own_name(outcome.version),
+                None,
+            )
             .await?;
         self.unjudged().tidy_side_records().await;
         Ok(DeletedObject {
             outcome,
-            version,
             is_marker: version.is_some(),
+            version,
         })
     }
 
-    async fn remove(self, version: VersionId, mut options: WriteOptions) -> BackendResult<DeletedObject> {
+    async fn remove(self, name: &VersionName, mut options: WriteOptions) -> BackendResult<DeletedObject> {
+        let version = self.version.unwrap_or_default();
         self.events().require_room(EventName::DELETE).await?;
         let record = self.unjudged().read(None, WantedBodies::None).await?.record;
         options.request = request_id::for_removal(options.request, version);
@@ -64,11 +71,11 @@ impl ObjectRef<'_> {
         let outcome = self.write(removal, options).await?;
         self.log_deletion();
         self.events()
-            .announce(EventName::DELETE, outcome.dot.tick, version, None)
+            .announce(EventName::DELETE, outcome.dot.tick, name, None)
             .await?;
         Ok(DeletedObject {
             outcome,
-            version: Some(version),
+            version: Some(name.clone()),
             is_marker: record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         })
     }
@@ -85,7 +92,7 @@ impl ObjectRef<'_> {
             target: "deleted",
             bucket = self.bucket.name.as_str(),
             object = self.key,
-            version = self.version.map(tracing::field::display),
+            version = self.version_name().map(tracing::field::display),
             by,
             request_id = self.caller.and_then(|caller| caller.source.request_id()),
         );
@@ -98,13 +105,17 @@ impl Backend {
         &self,
         caller: &Caller,
         bucket: &Bucket,
-        keys: Vec<(String, Option<VersionId>, WriteOptions)>,
+        keys: Vec<(String, Option<VersionName>, WriteOptions)>,
     ) -> Vec<BackendResult<DeletedObject>> {
         // An event adds two writes: it is queued, and deleted after its delivery.
         let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
-        let delete = |(key, version, options): (String, _, _)| async move {
+        let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
             self.fairness.costly.charge_writes(caller.tenant(), writes);
-            self.object(bucket, &key).at(version).by(caller).delete(options).await
+            self.object(bucket, &key)
+                .named(version.as_ref())
+                .by(caller)
+                .delete(options)
+                .await
         };
         let is_shared = self.fairness.costly.has_neighbour(caller.tenant());
         let concurrent_max = if is_shared {

@@ -18,6 +18,7 @@ use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRu
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::attributes::Attributes;
@@ -26,6 +27,7 @@ use crate::error::BackendResult;
 use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
 use crate::records::WriteOptions;
 use crate::records::side_records::has_tag_lines;
+use crate::version_names::{own_name, sibling_name};
 
 /// No object younger than an hour expires. Its put may still be retried, and its tick may be ahead of the clocks.
 const HOURS_OF_DAY: u64 = 24;
@@ -219,7 +221,7 @@ impl ObjectRef<'_> {
 
     /// Puts a marker right above the version that was read, so a put that came meanwhile stays current.
     async fn hide_expired(self, above: VersionRank) -> BackendResult<bool> {
-        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, above.marker_id())
+        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &own_name(above.marker_id()))
             .await?;
         let date_ms = unix_ms();
         let marker = PutValue::ExpiryMarker { above, date_ms };
@@ -232,19 +234,22 @@ impl ObjectRef<'_> {
 
     /// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
     /// find the object again.
-    async fn announce_expiry(self, name: EventName, read: Tick, version: VersionId) -> BackendResult<()> {
+    async fn announce_expiry(self, name: EventName, read: Tick, version: &VersionName) -> BackendResult<()> {
         self.events().require_room(name).await?;
         self.events().announce(name, Tick(read.0 + 1), version, None).await
     }
 
     async fn remove_expired(self, record: &Record, sibling: &Sibling) -> BackendResult<bool> {
-        let (version, has_versions) = (record.version(), self.bucket.settings.versioning.has_versions());
+        let (version, has_versions) = (
+            &sibling_name(record.version(), sibling),
+            self.bucket.settings.versioning.has_versions(),
+        );
         let (value, options) = self.removal_of(record, sibling);
         self.announce_expiry(EventName::EXPIRE, record.tick_max(), version)
             .await?;
         let is_written = self.unjudged().write_if_met(value, options).await?;
         if is_written {
-            self.at(has_versions.then_some(version)).log_deletion();
+            self.named(has_versions.then_some(version)).log_deletion();
         }
         self.unjudged().tidy_side_records().await;
         Ok(is_written)

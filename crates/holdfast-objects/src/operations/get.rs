@@ -12,6 +12,7 @@ use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
 use holdfast_node::cluster::BodyReader;
+use holdfast_s3::model::versions::VersionName;
 
 use super::{ObjectRef, ResponseBody};
 use crate::access::open_object::ShownSiblings;
@@ -19,6 +20,7 @@ use crate::attributes::Attributes;
 use crate::encryption::blocks::BlockOpener;
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::BackendResult;
+use crate::version_names::sibling_name;
 
 /// One sibling of an object.
 #[derive(Clone, Debug)]
@@ -134,6 +136,10 @@ impl FoundObject {
             sibling_count: got.record.sibling_count(),
             row: row.map(|(_, row)| row.clone()).unwrap_or_default(),
         }
+    }
+
+    pub fn version_name(&self) -> VersionName {
+        sibling_name(self.version, &self.sibling)
     }
 
     /// When the sibling was written, in Unix milliseconds.

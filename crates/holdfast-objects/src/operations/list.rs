@@ -5,12 +5,14 @@ use holdfast_core::types::ids::{KEY_BYTES_MAX, UploadId, VersionId};
 use holdfast_core::wire::request::{List, ListOutcome, UploadInfo, WantedBodies};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::listing::{TOP_RANK, VersionPosition, parse_rank};
 use crate::records::RecordRef;
+use crate::version_names::{id_of, is_possible};
 
 /// Open uploads in order of key and id.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +49,12 @@ impl Backend {
             let error = InvalidArgument.because(why).with("ArgumentName", "version-id-marker");
             Err(error.with("ArgumentValue", marker).into())
         };
-        let below = match (parse_rank(marker), VersionId::parse(marker)) {
+        let name = VersionName::parse(marker).ok();
+        let name = name.filter(|name| is_possible(name, Some(bucket)));
+        let below = match (
+            parse_rank(marker),
+            name.as_ref().map(id_of).or(VersionId::parse(marker)),
+        ) {
             _ if marker.is_empty() => return invalid("A version-id marker cannot be empty."),
             _ if key.is_empty() => return invalid("A version-id marker cannot be specified without a key marker."),
             (None, None) => return invalid("Invalid version id specified"),

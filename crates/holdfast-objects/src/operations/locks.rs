@@ -5,7 +5,6 @@
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention};
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::WantedBodies;
@@ -13,6 +12,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::error::S3Error;
+use holdfast_s3::model::versions::VersionName;
 
 use super::{FoundObject, ObjectRef};
 use crate::access::rights::Ruling;
@@ -20,6 +20,7 @@ use crate::access::{Caller, WantedAction};
 use crate::attributes::{self, Attributes, KeySource, StoredHeaders, s3_lock};
 use crate::error::BackendResult;
 use crate::records::side_records::CONTENDED;
+use crate::version_names::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the lock that a request gives a new object to the headers that are stored.
@@ -74,10 +75,10 @@ impl ObjectRef<'_> {
         }
     }
 
-    pub async fn lock(self) -> BackendResult<(VersionId, Lock)> {
+    pub async fn lock(self) -> BackendResult<(VersionName, Lock)> {
         self.require_lock_bucket()?;
         let found = self.get(WantedBodies::None).await?;
-        Ok((found.version, found.sibling.content.lock()))
+        Ok((found.version_name(), found.sibling.content.lock()))
     }
 
     /// The parts of a version's lock that a client may read.
@@ -91,7 +92,7 @@ impl ObjectRef<'_> {
     }
 
     /// Replaces the retention, or removes it.
-    pub async fn set_retention(self, retention: Option<Retention>, asks_bypass: bool) -> BackendResult<VersionId> {
+    pub async fn set_retention(self, retention: Option<Retention>, asks_bypass: bool) -> BackendResult<VersionName> {
         self.require_lock_bucket()?;
         let lock = Lock {
             retention,
@@ -105,12 +106,12 @@ impl ObjectRef<'_> {
         events
             .announce_sibling(EventName::PUT_RETENTION, version, &sibling)
             .await?;
-        Ok(version)
+        Ok(sibling_name(version, &sibling))
     }
 
-    pub async fn set_legal_hold(self, is_on: bool) -> BackendResult<VersionId> {
+    pub async fn set_legal_hold(self, is_on: bool) -> BackendResult<VersionName> {
         self.require_lock_bucket()?;
-        Ok(self.change_lock(Change::LegalHold(is_on), false).await?.version)
+        Ok(self.change_lock(Change::LegalHold(is_on), false).await?.version_name())
     }
 
     async fn change_lock(self, change: Change, bypasses_governance: bool) -> BackendResult<FoundObject> {
@@ -144,7 +145,8 @@ impl ObjectRef<'_> {
     }
 
     fn allows(self, caller: &Caller, wanted: WantedAction<'_>) -> bool {
-        let (bucket, wanted) = (self.bucket, wanted.at(self.version));
+        let version = self.version_name();
+        let (bucket, wanted) = (self.bucket, wanted.at(version.as_ref()));
         self.backend.rule(caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
     }
 

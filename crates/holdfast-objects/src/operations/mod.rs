@@ -36,6 +36,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Record;
+use holdfast_core::wire::request::PutOutcome;
 use holdfast_node::cluster::{OpenedContext, Tenant, confirmed_part};
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::versions::VersionName;
@@ -46,12 +47,8 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::events::ObjectEvents;
 use crate::quotas::WriteQuotas;
-use crate::records::{RecordRef, named_version, shown_version};
-
-/// Reads a version id that a client has sent.
-pub fn parse_version(text: &str) -> BackendResult<VersionId> {
-    Ok(VersionId(VersionName::parse(text)?.0))
-}
+use crate::records::{RecordRef, is_shown, named_version, shown_version};
+use crate::version_names::{own_name, record_name};
 
 impl Backend {
     /// The object with this key, which the caller has validated. It need not exist.
@@ -62,6 +59,7 @@ impl Backend {
             bucket,
             key,
             version: None,
+            name: None,
             pending: None,
             caller: None,
             encryption: None,
@@ -72,9 +70,8 @@ impl Backend {
 impl OpenObject<'_> {
     pub fn object(&self) -> ObjectRef<'_> {
         ObjectRef {
-            version: self.version,
             pending: self.pending.as_deref(),
-            ..self.backend.object(&self.bucket, self.key)
+            ..self.backend.object(&self.bucket, self.key).named(self.version)
         }
     }
 }
@@ -87,6 +84,8 @@ pub struct ObjectRef<'a> {
     pub key: &'a str,
     /// The version that is read, changed or removed. `None`: the current one.
     pub version: Option<VersionId>,
+    /// The name of `version`, if a client has named it. Policies and answers use it.
+    name: Option<&'a VersionName>,
     /// The authorization that depends on the object's ACL or tags, and must pass before a read returns anything.
     pending: Option<&'a PendingRuling<'a>>,
     /// Events name this client. `None`: a job of the cluster.
@@ -113,7 +112,34 @@ impl<'a> ObjectRef<'a> {
     #[must_use]
     pub fn at(self, version: Option<VersionId>) -> Self {
         let version = named_version(self.bucket, version);
-        Self { version, ..self }
+        Self {
+            version,
+            name: None,
+            ..self
+        }
+    }
+
+    /// Like [`Self::at`], for a version that a client has named.
+    #[must_use]
+    pub fn named(self, name: Option<&'a VersionName>) -> Self {
+        let RecordRef { version, name, .. } = self.unjudged().named(name);
+        Self { version, name, ..self }
+    }
+
+    /// The name of the selected version.
+    fn version_name(self) -> Option<VersionName> {
+        self.name.cloned().or(self.version.map(own_name))
+    }
+
+    /// The name to report to clients. `None` in a bucket that never had versioning.
+    pub fn shown_name(self, name: VersionName) -> Option<VersionName> {
+        is_shown(self.bucket, &name).then_some(name)
+    }
+
+    /// The name of the version that a write to this object has made or removed, if clients learn it.
+    pub fn written_name(self, outcome: &PutOutcome) -> Option<VersionName> {
+        let removed = self.name.filter(|_| self.version == Some(outcome.version));
+        self.shown_name(removed.cloned().unwrap_or(own_name(outcome.version)))
     }
 
     /// The version id to report to clients. `None` in a bucket that never had versioning.
@@ -121,9 +147,9 @@ impl<'a> ObjectRef<'a> {
         shown_version(self.bucket, version)
     }
 
-    /// The id of the value or marker that a record of this object shows, if clients learn it.
-    pub fn version_of(self, record: &Record) -> Option<VersionId> {
-        record.shown().and(self.shown_version(record.version()))
+    /// The name of the value or marker that a record of this object shows, if clients learn it.
+    pub fn version_of(self, record: &Record) -> Option<VersionName> {
+        self.shown_name(record_name(record)?)
     }
 
     /// The error for a record of this object that shows no value.
@@ -160,6 +186,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) const fn unjudged(self) -> RecordRef<'a> {
         RecordRef {
             version: self.version,
+            name: self.name,
             ..RecordRef::new(self.backend, self.bucket, self.key)
         }
     }

@@ -2,11 +2,11 @@
 //! (rule V6), or lies in a side record in a bucket that does not amend yet.
 
 use holdfast_core::types::amendment::Change;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, RequestedAcl};
+use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::access::open_object::ShownSiblings;
@@ -16,6 +16,7 @@ use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::buckets::ownership::check_acl;
 use crate::error::{BackendResult, OperationError};
 use crate::records::side_records::{CONTENDED, writes_lines};
+use crate::version_names::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the owner and the ACL that a request gives a new object to the headers that are stored.
@@ -70,18 +71,18 @@ impl ObjectRef<'_> {
         check_acl(self.backend, &self.bucket.access, acl).await
     }
 
-    pub async fn acl(self) -> BackendResult<(VersionId, Acl)> {
+    pub async fn acl(self) -> BackendResult<(VersionName, Acl)> {
         if !ownership_of(&self.bucket.access).has_acls() {
             let found = self.get(WantedBodies::None).await?;
-            return Ok((found.version, Attributes::new(&[]).get()));
+            return Ok((found.version_name(), Attributes::new(&[]).get()));
         }
         let changed = self.unjudged().changed_acls().await?;
         let found = self.get(WantedBodies::None).await?;
-        Ok((found.version, changed.of(&found.sibling)))
+        Ok((found.version_name(), changed.of(&found.sibling)))
     }
 
     /// Replaces the ACL of the newest sibling.
-    pub async fn set_acl(self, caller: &Caller, requested: &RequestedAcl) -> BackendResult<VersionId> {
+    pub async fn set_acl(self, caller: &Caller, requested: &RequestedAcl) -> BackendResult<VersionName> {
         let (backend, access) = (self.backend, &self.bucket.access);
         let bucket_owner = backend.owner_id(&access.ownership);
         if !ownership_of(access).has_acls() {
@@ -108,7 +109,7 @@ impl ObjectRef<'_> {
             self.check_acl(caller, &acl).await?;
             // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.
             if side.as_ref().is_some_and(|side| side.value_of::<Acl>(sibling) == acl) {
-                return Ok(version);
+                return Ok(sibling_name(version, sibling));
             }
             self.events().require_room(EventName::PUT_ACL).await?;
             let is_set = match side {
@@ -119,7 +120,7 @@ impl ObjectRef<'_> {
                 self.events()
                     .announce_sibling(EventName::PUT_ACL, version, sibling)
                     .await?;
-                return Ok(version);
+                return Ok(sibling_name(version, sibling));
             }
         }
         Err(CONTENDED)

@@ -11,6 +11,7 @@ use holdfast_node::cluster::ChunkedWriter;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::checksum::Checksum;
 use holdfast_s3::model::object_headers::sort_and_check;
+use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::encryption::object_key::WHOLE;
@@ -18,6 +19,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::ingest::{IncomingBody, ReceivedBody};
 use crate::quotas::QuotaDemand;
 use crate::records::WriteOptions;
+use crate::version_names::own_name;
 use crate::{attributes, request_id};
 
 /// The result of a put or a copy.
@@ -27,7 +29,7 @@ pub struct CommittedObject {
     /// `None` in a bucket that never had versioning.
     pub version: Option<VersionId>,
     /// The version that a copy has read.
-    pub source_version: Option<VersionId>,
+    pub source_version: Option<VersionName>,
     pub size: u64,
     pub checksum: Option<Checksum>,
     /// The stored headers that the answer depends on: tags and encryption.
@@ -138,7 +140,12 @@ impl ObjectRef<'_> {
         let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
         drop(admission);
         self.events()
-            .announce(event, outcome.dot.tick, outcome.version, Some((size, &outcome.etag)))
+            .announce(
+                event,
+                outcome.dot.tick,
+                &own_name(outcome.version),
+                Some((size, &outcome.etag)),
+            )
             .await?;
         Ok(CommittedObject {
             headers: for_answer,

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::ManifestPart;
-use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
 use holdfast_s3::model::checksum::{Checksum, ChecksumType, UploadChecksum};
 use holdfast_s3::model::digests::DeclaredDigests;
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::objects::CopyChanges;
 use http::HeaderMap;
 
@@ -39,7 +40,7 @@ impl Backend {
         caller: &Caller,
         name: &str,
         put: WantedAction<'_>,
-        version: VersionId,
+        version: &VersionName,
     ) -> BackendResult<Arc<Bucket>> {
         let as_encrypted = async || {
             let opened = self
@@ -62,7 +63,7 @@ impl ObjectRef<'_> {
     pub async fn restore(
         self,
         caller: &Caller,
-        version: VersionId,
+        version: &VersionName,
         options: WriteOptions,
     ) -> BackendResult<CommittedObject> {
         if !self.bucket.settings.versioning.is_enabled() {
@@ -137,7 +138,7 @@ impl ObjectRef<'_> {
         }
         outcome.map(|outcome| CommittedObject {
             version: Some(outcome.version),
-            source_version: Some(source.found.version),
+            source_version: Some(source.found.version_name()),
             outcome,
             size: content.size,
             checksum,

@@ -2,11 +2,11 @@
 //! (rule V6), or lie in a side record in a bucket that does not amend yet.
 
 use holdfast_core::types::amendment::Change;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
 use super::{FoundObject, ObjectRef};
@@ -15,6 +15,7 @@ use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
 use crate::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
+use crate::version_names::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -35,9 +36,10 @@ impl ObjectRef<'_> {
 
     /// Authorizes a request that reveals or copies these tags of its object.
     pub fn require_reading(self, caller: &Caller, tags: &Tags) -> BackendResult<()> {
+        let version = self.version_name();
         let wanted = WantedAction {
             object_tags: Some(&ObjectTags::new(tags.clone())),
-            ..WantedAction::on_object("GetObjectTagging", self.key).at(self.version)
+            ..WantedAction::on_object("GetObjectTagging", self.key).at(version.as_ref())
         };
         self.require(caller, wanted)
     }
@@ -53,14 +55,14 @@ impl ObjectRef<'_> {
         self.unjudged().changed_tags().await
     }
 
-    pub async fn tags(self) -> BackendResult<(VersionId, Tags)> {
+    pub async fn tags(self) -> BackendResult<(VersionName, Tags)> {
         let changed = self.changed_tags().await?;
         let found = self.get(WantedBodies::None).await?;
-        Ok((found.version, changed.of(&found.sibling)))
+        Ok((found.version_name(), changed.of(&found.sibling)))
     }
 
     /// Replaces the tags of the newest sibling, or deletes them.
-    pub async fn set_tags(self, tags: Option<Tags>) -> BackendResult<VersionId> {
+    pub async fn set_tags(self, tags: Option<Tags>) -> BackendResult<VersionName> {
         let event = if tags.is_some() {
             EventName::PUT_TAGS
         } else {
@@ -74,7 +76,7 @@ impl ObjectRef<'_> {
             self.amend_tags(&tags).await?
         };
         self.events().announce_sibling(event, version, &sibling).await?;
-        Ok(version)
+        Ok(sibling_name(version, &sibling))
     }
 
     async fn amend_tags(self, tags: &Tags) -> BackendResult<FoundObject> {

@@ -18,12 +18,14 @@ use holdfast_core::wire::request::{
     WriteFault,
 };
 use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::model::versions::VersionName;
 
 use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::request_id;
 use crate::server::samples::SampledOperation;
+use crate::version_names::{id_of, own_name, record_name, sibling_name};
 
 /// How a sibling is written.
 #[derive(Clone, Debug)]
@@ -67,6 +69,8 @@ pub(crate) struct RecordRef<'a> {
     pub(crate) key: &'a str,
     /// The version that reads return. `None`: the current one.
     pub(crate) version: Option<VersionId>,
+    /// The name of `version`, if a client has named it.
+    pub(crate) name: Option<&'a VersionName>,
 }
 
 /// The version that a request names. Without versioning, the null version is simply the object.
@@ -80,6 +84,25 @@ pub(crate) fn shown_version(bucket: &Bucket, version: VersionId) -> Option<Versi
     (bucket.settings.versioning.has_versions() || !version.is_null()).then_some(version)
 }
 
+/// Like [`shown_version`], for a name.
+pub(crate) fn is_shown(bucket: &Bucket, name: &VersionName) -> bool {
+    bucket.settings.versioning.has_versions() || !name.is_null()
+}
+
+impl Backend {
+    /// Looks up the name of a version of which only the id was kept. `None` if the name has gone with the version.
+    pub async fn version_name(&self, bucket: &str, key: &str, id: VersionId) -> BackendResult<Option<VersionName>> {
+        if !id.is_foreign() {
+            return Ok(Some(own_name(id)));
+        }
+        let Some(bucket) = self.client.bucket(bucket).await? else {
+            return Ok(None);
+        };
+        let record = RecordRef::new(self, &bucket, key).at(Some(id));
+        Ok(record_name(&record.read(None, WantedBodies::None).await?.record))
+    }
+}
+
 impl<'a> RecordRef<'a> {
     pub(crate) const fn new(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
         Self {
@@ -87,12 +110,26 @@ impl<'a> RecordRef<'a> {
             bucket,
             key,
             version: None,
+            name: None,
         }
     }
 
     pub(crate) fn at(self, version: Option<VersionId>) -> Self {
         let version = named_version(self.bucket, version);
-        Self { version, ..self }
+        Self {
+            version,
+            name: None,
+            ..self
+        }
+    }
+
+    pub(crate) fn named(self, name: Option<&'a VersionName>) -> Self {
+        let name = name.filter(|name| is_shown(self.bucket, name));
+        Self {
+            version: name.map(id_of),
+            name,
+            ..self
+        }
     }
 
     pub(crate) async fn read(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
@@ -195,11 +232,14 @@ impl<'a> RecordRef<'a> {
         match (record.shown(), self.version) {
             (Some(marker), named) if marker.content.is_marker() => OperationError::DeleteMarker {
                 key,
-                version: record.version(),
+                version: sibling_name(record.version(), marker).to_string(),
                 modified_ms: marker.modified_ms(),
                 is_named: named.is_some(),
             },
-            (_, Some(version)) => OperationError::NoSuchVersion { key, version },
+            (_, Some(version)) => OperationError::NoSuchVersion {
+                key,
+                version: self.name.map_or_else(|| version.to_string(), VersionName::to_string),
+            },
             (_, None) => OperationError::NoSuchKey(key),
         }
     }

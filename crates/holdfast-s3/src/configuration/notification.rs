@@ -316,7 +316,7 @@ pub struct ObjectEvent<'a> {
     pub owner: &'a str,
     pub key: &'a str,
     /// `None` in a bucket without versions.
-    pub version: Option<VersionName>,
+    pub version: Option<&'a VersionName>,
     /// Size and ETag.
     pub content: Option<(u64, &'a str)>,
     /// Orders the writes of one key.

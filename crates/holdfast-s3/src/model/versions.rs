@@ -12,13 +12,21 @@ pub const VERSION_HEADER: &str = "x-amz-version-id";
 pub const DELETE_MARKER_HEADER: &str = "x-amz-delete-marker";
 pub const SOURCE_VERSION_HEADER: &str = "x-amz-copy-source-version-id";
 
-/// A version id: `null`, or 32 hex digits.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct VersionName(pub u128);
+/// AWS's limit for a version id.
+const ID_BYTES_MAX: usize = 1_024;
+
+/// A version id as clients spell it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VersionName {
+    /// `null`, or 32 hex digits.
+    Own(u128),
+    /// Another store's id, which only an imported version has.
+    Foreign(Box<str>),
+}
 
 impl VersionName {
     /// The version that a bucket writes while its versioning is off or suspended.
-    pub const NULL: Self = Self(0);
+    pub const NULL: Self = Self::Own(0);
 
     /// Each id has one spelling, so that no other one evades a policy's condition on `s3:VersionId`.
     pub fn parse(text: &str) -> S3Result<Self> {
@@ -26,21 +34,32 @@ impl VersionName {
             return Ok(Self::NULL);
         }
         let is_hex = text.len() == 32 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-        let number = u128::from_str_radix(text, 16).ok().filter(|id| is_hex && *id != 0);
-        number.map(Self).ok_or_else(|| S3Error::invalid_version(text))
+        if let Some(id) = u128::from_str_radix(text, 16).ok().filter(|id| is_hex && *id != 0) {
+            return Ok(Self::Own(id));
+        }
+        let is_blank = |character: char| character.is_control() || character.is_whitespace();
+        if text.is_empty() || text.len() > ID_BYTES_MAX || text.contains(is_blank) {
+            return Err(S3Error::invalid_version(text));
+        }
+        Ok(Self::Foreign(text.into()))
+    }
+
+    pub const fn is_null(&self) -> bool {
+        matches!(self, Self::Own(0))
     }
 
     /// Names this version in the header of an answer.
-    pub fn write_response(self, response: &mut HeaderMap) {
+    pub fn write_response(&self, response: &mut HeaderMap) {
         headers::set(response, VERSION_HEADER, self.to_string());
     }
 }
 
 impl fmt::Display for VersionName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            0 => out.write_str("null"),
-            id => write!(out, "{id:032x}"),
+        match self {
+            Self::Own(0) => out.write_str("null"),
+            Self::Own(id) => write!(out, "{id:032x}"),
+            Self::Foreign(text) => out.write_str(text),
         }
     }
 }
@@ -94,11 +113,14 @@ mod tests {
 
     #[test]
     fn an_id_has_one_spelling() {
-        for name in [VersionName::NULL, VersionName(0xab), VersionName(u128::MAX)] {
+        for name in [VersionName::NULL, VersionName::Own(0xab), VersionName::Own(u128::MAX)] {
             assert_eq!(VersionName::parse(&name.to_string()), Ok(name));
         }
         let signed = format!("+{}", "1".repeat(31));
-        for text in ["", "NULL", "ab", &"0".repeat(32), &"A".repeat(32), &signed] {
+        for text in ["NULL", "ab", &"0".repeat(32), &"A".repeat(32), &signed] {
+            assert_eq!(VersionName::parse(text), Ok(VersionName::Foreign(text.into())));
+        }
+        for text in ["", "a b", "a\u{1b}", &"a".repeat(ID_BYTES_MAX + 1)] {
             assert!(VersionName::parse(text).is_err(), "{text}");
         }
     }

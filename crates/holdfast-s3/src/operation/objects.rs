@@ -162,10 +162,12 @@ fn copy_source(request: &S3Head) -> S3Result<CopyFrom> {
     names::check_bucket_name(bucket)
         .and(names::check_key(key))
         .map_err(|_| invalid())?;
+    // Some SDKs encode the id and others do not, so a `+` in it stays one.
+    let version = version.map(|id| VersionName::parse(&url::decode(id).map_err(|_| S3Error::invalid_version(id))?));
     Ok(CopyFrom {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
-        version: version.map(VersionName::parse).transpose()?,
+        version: version.transpose()?,
         encryption: Encryption::of_customer(&request.head.headers, "x-amz-copy-source-server-side-encryption")?,
         is_unchanged_target: false,
         expected_owner: request.header("x-amz-source-expected-bucket-owner").map(String::from),

@@ -75,7 +75,7 @@ pub struct PolicyRequest<'a> {
     pub action: &'a str,
     /// `BUCKET` or `BUCKET/KEY`. Empty for the list of all buckets.
     pub resource: &'a str,
-    pub version: Option<VersionName>,
+    pub version: Option<&'a VersionName>,
     pub listing: Option<crate::request::ListingScope<'a>>,
     pub source: Option<IpAddr>,
     pub is_tls: bool,

@@ -28,7 +28,6 @@ pub struct ObjectSummary<'a> {
     pub version: Option<VersionSummary>,
 }
 
-#[derive(Clone, Copy)]
 pub struct VersionSummary {
     pub name: VersionName,
     pub is_latest: bool,
@@ -192,14 +191,14 @@ impl PageQuery {
 impl ObjectSummary<'_> {
     /// Without `bucket_owner`, the entry names no owner.
     fn write(&self, xml: &mut XmlWriter, asked: &PageQuery, bucket_owner: Option<&Account>) {
-        let (element, has_body) = match self.version {
+        let (element, has_body) = match &self.version {
             None => ("Contents", true),
             Some(version) if version.is_marker => ("DeleteMarker", false),
             Some(_) => ("Version", true),
         };
         xml.element(element, |xml| {
             asked.key(xml, "Key", Some(self.key));
-            if let Some(version) = self.version {
+            if let Some(version) = &self.version {
                 xml.text("VersionId", &version.name.to_string());
                 xml.value("IsLatest", version.is_latest);
             }

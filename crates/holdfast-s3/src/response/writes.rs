@@ -126,7 +126,7 @@ pub fn deleted(list: &DeleteList) -> S3Response {
             xml.element(if entry.error.is_some() { "Error" } else { "Deleted" }, |xml| {
                 xml.text("Key", &entry.key);
                 xml.optional("VersionId", entry.version_text.as_deref());
-                if let Some(marker) = entry.marker {
+                if let Some(marker) = &entry.marker {
                     xml.value("DeleteMarker", true);
                     xml.text("DeleteMarkerVersionId", &marker.to_string());
                 }

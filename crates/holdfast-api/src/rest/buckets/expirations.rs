@@ -120,7 +120,7 @@ impl Forecast {
             key: listed.key.to_owned(),
             size,
             rule: expiration.rule.to_owned(),
-            version_id: noncurrent.map(|version| version.to_string()),
+            version_id: noncurrent.map(|_| listed.version_name().to_string()),
         });
         if self.soonest.len() > SOONEST_MAX {
             self.soonest.pop();

@@ -1,10 +1,12 @@
 //! Lists the objects whose data are known to be lost.
 
 use axum::extract::State;
+use futures_util::{StreamExt, stream};
 use holdfast_client::types::repair::{LostKeyJson, LostPage};
 use holdfast_client::types::status::Success;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::lost_objects::{self, MARK_PREFIX};
+use holdfast_objects::version_names::own_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -13,6 +15,9 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{BadRequest, ReadFaults};
 use crate::rest::query::Query;
 use crate::rest::{App, By};
+
+/// Concurrent reads for the names of imported versions. They bound the wait for a page if homes are slow.
+const NAME_LOOKUPS_MAX: usize = 64;
 
 /// Selects a page.
 #[derive(Deserialize, IntoParams)]
@@ -46,22 +51,27 @@ pub(crate) async fn list(State(app): App, by: By, Query(query): Query<LostQuery>
     let (marks, next) = lost.marks_after(&query.after).await?;
     Ok(SortedJson(LostPage {
         status: Success::Success,
-        objects: marks
-            .into_iter()
-            .map(|mark| lost_key_json(&app.backend, mark.object))
-            .collect(),
+        objects: lost_keys_json(&app.backend, marks.into_iter().map(|mark| mark.object).collect()).await,
         next,
     }))
 }
 
-pub(super) fn lost_key_json(backend: &Backend, from: lost_objects::LostKey) -> LostKeyJson {
+pub(super) async fn lost_keys_json(backend: &Backend, lost: Vec<lost_objects::LostKey>) -> Vec<LostKeyJson> {
+    let keys = stream::iter(lost).map(|key| lost_key_json(backend, key));
+    keys.buffered(NAME_LOOKUPS_MAX).collect().await
+}
+
+async fn lost_key_json(backend: &Backend, from: lost_objects::LostKey) -> LostKeyJson {
+    // The report is more useful without the name of an imported version than not at all.
+    let name = backend.version_name(&from.bucket, &from.key, from.version).await;
+    let name = name.ok().flatten().unwrap_or(own_name(from.version));
     // A null version needs its id, too, if the bucket has versions: deleting just the key would hide the current one.
     let registry = backend.client.registry();
     let is_plain = registry
         .bucket(&from.bucket)
         .is_none_or(|bucket| !bucket.settings.versioning.has_versions());
     LostKeyJson {
-        version_id: (!is_plain || !from.version.is_null()).then(|| from.version.to_string()),
+        version_id: (!is_plain || !from.version.is_null()).then(|| name.to_string()),
         bucket: from.bucket,
         key: from.key,
     }

@@ -20,7 +20,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::lost_objects::lost_key_json;
+use super::lost_objects::lost_keys_json;
 use crate::json::{NodeNames, SortedJson, time};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::BadRequest;
@@ -77,7 +77,7 @@ pub(crate) async fn begin(
         tokio::spawn(audit_afterwards(app.backend.clone(), now.number));
     }
     let begun = RepairBegun {
-        status: status_of(&app, &now),
+        status: status_of(&app, &now).await,
         joined: (before.is_running || is_auditing) && before.number == now.number,
     };
     Ok((StatusCode::ACCEPTED, SortedJson(begun)))
@@ -104,19 +104,22 @@ async fn audit_afterwards(backend: Arc<Backend>, number: u64) {
 pub(crate) async fn report(State(app): App, by: By) -> ApiResult<SortedJson<RepairStatus>> {
     by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
-    Ok(SortedJson(status_of(&app, &node.repair_report())))
+    Ok(SortedJson(status_of(&app, &node.repair_report()).await))
 }
 
-fn status_of(app: &RestState, report: &RepairReport) -> RepairStatus {
+async fn status_of(app: &RestState, report: &RepairReport) -> RepairStatus {
     let names = NodeNames::of(&app.backend);
     RepairStatus {
         status: Success::Success,
         node: names.node(app.backend.server.view().node),
-        repair: (report.number != 0).then(|| shape(app, &names, report)),
+        repair: match report.number {
+            0 => None,
+            _ => Some(shape(app, &names, report).await),
+        },
     }
 }
 
-fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
+async fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
     let compared = |member: &RepairOfMember| Compared {
         member: names.node(member.node),
         state: member_state_name(member.state).into(),
@@ -157,17 +160,19 @@ fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
             count: report.unhealed,
             keys: report.unhealed_keys.iter().map(unhealed).collect(),
         },
-        objects: audit.map(|audit| checked_objects(app, audit)),
+        objects: match audit {
+            Some(audit) => Some(checked_objects(app, audit).await),
+            None => None,
+        },
     }
 }
 
-fn checked_objects(app: &RestState, audit: AuditReport) -> CheckedObjects {
-    let lost_keys = audit.lost_keys.into_iter();
+async fn checked_objects(app: &RestState, audit: AuditReport) -> CheckedObjects {
     CheckedObjects {
         checked: audit.checked,
         unchecked: audit.unchecked,
         lost: audit.lost,
-        lost_keys: lost_keys.map(|lost| lost_key_json(&app.backend, lost)).collect(),
+        lost_keys: lost_keys_json(&app.backend, Vec::from_iter(audit.lost_keys)).await,
     }
 }
 

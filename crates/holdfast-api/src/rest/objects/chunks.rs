@@ -124,9 +124,10 @@ pub(crate) async fn read(
     Query(query): Query<ChunkQuery>,
     Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
+    let version = version.id()?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
         .await?;
     let found = opened.object().get(WantedBodies::Newest).await?;
     let bucket = opened.bucket;

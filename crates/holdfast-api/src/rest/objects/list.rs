@@ -8,6 +8,7 @@ use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::VersionHistory;
+use holdfast_objects::version_names::record_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -141,7 +142,9 @@ pub(crate) async fn page_of(
                 let Some(sibling) = record.visible() else { continue };
                 objects.push(ListedObjectJson {
                     key,
-                    version_id: has_versions.then(|| record.version().to_string()),
+                    version_id: record_name(&record)
+                        .filter(|_| has_versions)
+                        .map(|name| name.to_string()),
                     size: sibling.content.size,
                     etag: sibling.content.etag.clone(),
                     modified: time(sibling.modified_ms()),

@@ -4,8 +4,8 @@ use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{LockChange, LockJson, RetentionJson};
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention};
+use holdfast_s3::model::versions::VersionName;
 
 use super::put::Target;
 use super::version_query::{BypassQuery, VersionQuery, time_of};
@@ -24,7 +24,7 @@ pub(super) fn retention_json(retention: Retention) -> RetentionJson {
     }
 }
 
-fn answer(target: LockTarget<'_>, (version, lock): (VersionId, Lock)) -> SortedJson<LockJson> {
+fn answer(target: LockTarget<'_>, (version, lock): (VersionName, Lock)) -> SortedJson<LockJson> {
     SortedJson(LockJson {
         status: Success::Success,
         bucket: target.bucket.to_owned(),
@@ -50,12 +50,13 @@ pub(crate) async fn read(
     Target { bucket, key }: Target,
     Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<LockJson>> {
+    let version = version.id()?;
     let target = LockTarget {
         backend: &app.backend,
         caller: &caller,
         bucket: &bucket,
         key: &key,
-        version: version.id()?,
+        version: version.as_ref(),
     };
     Ok(answer(target, target.read().await?))
 }
@@ -93,12 +94,13 @@ pub(crate) async fn change(
         confirms_compliance: change.confirm_compliance,
         asks_bypass: bypass.bypass_governance,
     };
+    let version = version.id()?;
     let target = LockTarget {
         backend: &app.backend,
         caller: &caller,
         bucket: &bucket,
         key: &key,
-        version: version.id()?,
+        version: version.as_ref(),
     };
     Ok(answer(target, target.change(asked).await?))
 }

@@ -53,9 +53,10 @@ pub(crate) async fn read(
     Query(options): Query<ReadOptions>,
     Query(version): Query<VersionQuery>,
 ) -> ApiResult {
+    let version = version.id()?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
         .await?;
     let object = opened.object();
     let got = object.record(options.r, WantedBodies::None).await?;

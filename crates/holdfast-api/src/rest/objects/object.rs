@@ -169,9 +169,10 @@ async fn look(
     headers: HeaderMap,
     with_body: bool,
 ) -> ApiResult {
+    let version = version.id()?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.id()?))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
         .await?;
     let object = opened.object().by(&caller);
     let sibling = sibling_of(options.sibling.as_deref())?;
@@ -195,7 +196,7 @@ async fn look(
 async fn respond(object: ObjectRef<'_>, found: &FoundObject, request: &HeaderMap, with_body: bool) -> ApiResult {
     let content = &found.sibling.content;
     let mut response = headers_of(found);
-    if let Some(version) = object.shown_version(found.version) {
+    if let Some(version) = object.shown_name(found.version_name()) {
         response.insert(VERSION_ID, ascii(&version.to_string()));
     }
     match Preconditions::from_headers(request).evaluate(&content.etag, found.modified_ms()) {
@@ -295,12 +296,13 @@ pub(crate) async fn delete(
     Query(bypass): Query<BypassQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
+    let version = version.id()?;
     let wanted = WantedAction {
         headers: Some(&headers),
-        ..WantedAction::delete(&key).at(version.id()?)
+        ..WantedAction::delete(&key).at(version.as_ref())
     };
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    let object = app.backend.object(&bucket, &key).at(wanted.version).by(&caller);
+    let object = app.backend.object(&bucket, &key).named(wanted.version).by(&caller);
     let mut options = options.of(object, &caller, "delete", &headers).await?;
     options.asks_bypass = bypass.bypass_governance;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?.outcome))

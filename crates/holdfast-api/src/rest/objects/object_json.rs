@@ -20,7 +20,7 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
         status: Success::Success,
         bucket: object.bucket.name.clone(),
         key: object.key.to_owned(),
-        version_id: object.shown_version(outcome.version).map(|id| id.to_string()),
+        version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
         modified: time(outcome.dot.tick.millis()),

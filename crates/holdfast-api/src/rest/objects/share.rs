@@ -56,7 +56,7 @@ pub(crate) async fn share(
     let (key_id, secret) = signing_key(&app, &caller).await?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
         .await?;
     let bucket = opened.judge(None).await?;
     let view = app.backend.server.view();

@@ -1,7 +1,7 @@
 //! The query parameters that name a version, a time, or the bypass of a lock. Many routes share them.
 
-use holdfast_core::types::ids::VersionId;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_s3::model::versions::VersionName;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -11,13 +11,13 @@ use crate::validation::object::version_of;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct VersionQuery {
-    /// This version of the object. Default: the current one
-    #[param(pattern = "^(null|[0-9a-f]{32})$")]
+    /// This version of the object: 32 hex digits, `null`, or an imported version's id at its source. Default: the
+    /// current one
     version_id: Option<String>,
 }
 
 impl VersionQuery {
-    pub(crate) fn id(&self) -> ApiResult<Option<VersionId>> {
+    pub(crate) fn id(&self) -> ApiResult<Option<VersionName>> {
         version_of(self.version_id.as_deref())
     }
 }

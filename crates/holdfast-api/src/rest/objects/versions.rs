@@ -120,7 +120,6 @@ pub(crate) async fn undelete(
 #[into_params(parameter_in = Query)]
 pub(crate) struct RestoreQuery {
     /// The version to copy
-    #[param(pattern = "^(null|[0-9a-f]{32})$")]
     version_id: String,
 }
 
@@ -147,7 +146,7 @@ pub(crate) async fn restore(
     Query(query): Query<RestoreQuery>,
     headers: HeaderMap,
 ) -> ApiResult {
-    let version = named_version(&query.version_id)?;
+    let version = &named_version(&query.version_id)?;
     let wanted = WantedAction::put_with(&key, &headers);
     let bucket = app
         .backend

@@ -22,6 +22,7 @@ use crate::operations::write::after_refusal;
 use crate::operations::{FoundObject, ObjectRef};
 use crate::quotas::QuotaDemand;
 use crate::server::samples::SampledOperation;
+use crate::version_names::own_name;
 
 /// The object that an upload has become.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -164,7 +165,7 @@ impl ObjectRef<'_> {
             .announce(
                 EventName::COMPLETE,
                 outcome.dot.tick,
-                outcome.version,
+                &own_name(outcome.version),
                 Some((size, &outcome.etag)),
             )
             .await?;

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 /// Reads an argument that is the id of a version.
 pub fn version_id(text: &str) -> Result<String, &'static str> {
-    let advice = "a version id is 32 hex digits or null; `holdfast history hf://BUCKET/KEY` lists them";
+    let advice = "a version id is 1 to 1,024 characters without spaces; `holdfast history hf://BUCKET/KEY` lists them";
     VersionName::parse(text).map(|id| id.to_string()).map_err(|_| advice)
 }
 

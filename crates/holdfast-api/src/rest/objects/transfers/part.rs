@@ -45,10 +45,19 @@ pub(in crate::rest) struct PartHeaders {
 }
 
 async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<Arc<Bucket>> {
-    let (wanted, sibling) = match grant.may {
+    let name = match grant.may {
         GrantedOperation::Read {
-            version, is_named, dot, ..
-        } => (WantedAction::get(&grant.key).at(is_named.then_some(version)), Some(dot)),
+            version,
+            is_named: true,
+            ..
+        } => {
+            let name = app.backend.version_name(&grant.bucket, &grant.key, version).await?;
+            Some(name.ok_or_else(|| Problem::no_such_object(&grant.key))?)
+        }
+        _ => None,
+    };
+    let (wanted, sibling) = match grant.may {
+        GrantedOperation::Read { dot, .. } => (WantedAction::get(&grant.key).at(name.as_ref()), Some(dot)),
         GrantedOperation::Write { upload, .. } => (WantedAction::put_part(&grant.key, upload), None),
     };
     let opened = app.backend.open_object(caller, &grant.bucket, wanted).await?;

@@ -173,10 +173,10 @@ pub(in crate::rest) async fn read(
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
     let opened = app
         .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version))
+        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
         .await?;
     let found = opened.object().get(WantedBodies::Newest).await?;
-    let shown_version = opened.object().shown_version(found.version);
+    let shown_version = opened.object().shown_name(found.version_name());
     let bucket = opened.bucket;
     // A grant cannot decrypt chunks, so an encrypted object must be read through one node.
     let (sibling, manifest) = (&found.sibling, found.manifest()?.filter(|_| !found.is_sealed()));
