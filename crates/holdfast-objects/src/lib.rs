@@ -33,9 +33,10 @@ pub mod lost_objects;
 // Layer: the state that all requests and jobs share.
 pub mod backend;
 
-// Layer: what is stored of a bucket and of a key, without regard to the client.
+// Layer: what is stored of a bucket, a key and a remote, without regard to the client.
 pub mod configurations;
 pub mod records;
+pub mod remotes;
 
 // Layer: who sends a request, and whether it may.
 pub mod access;

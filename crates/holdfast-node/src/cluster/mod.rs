@@ -6,12 +6,13 @@
 //!
 //! `requests` sends them. [`bodies`] streams large bodies, within the memory that `fair_pool` shares
 //! among tenants. `registry` reads and changes buckets, access keys and settings. `context_tokens`,
-//! [`secrets`] and `withheld_secrets` handle what the cluster signs and keeps secret.
+//! [`remotes`], [`secrets`] and `withheld_secrets` handle what the cluster signs and keeps secret.
 
 pub mod bodies;
 mod context_tokens;
 mod fair_pool;
 mod registry;
+pub mod remotes;
 mod requests;
 pub mod secrets;
 mod withheld_secrets;
@@ -22,7 +23,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::types::ids::{PartId, RequestId, Tick};
+use holdfast_core::types::ids::{BucketId, PartId, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 use parking_lot::RwLock;
 
@@ -31,6 +32,7 @@ use bodies::memory::BodyMemory;
 use registry::bucket_list::ListedBuckets;
 use registry::leases::Leases;
 use registry::lookups::RowLookups;
+use remotes::{ReadSignature, SourceRead};
 
 pub use bodies::reader::{BodyReader, LocalChunks};
 pub use bodies::writer::ChunkedWriter;
@@ -121,6 +123,15 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Asks a node about a secret that it has withheld. Only a gateway has such keys.
     async fn ask_about_secret(&self, _key: &AccessKey, _question: SecretQuestion) -> Result<SecretAnswer, ReadFault> {
         Ok(SecretAnswer::No)
+    }
+
+    /// Asks a node to sign a read from the source of a bucket. Only a gateway needs to.
+    async fn ask_for_signature(
+        &self,
+        _bucket: BucketId,
+        _read: SourceRead,
+    ) -> Result<Option<ReadSignature>, ReadFault> {
+        Ok(None)
     }
 }
 

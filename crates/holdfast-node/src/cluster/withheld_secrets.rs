@@ -9,12 +9,14 @@
 use aws_lc_rs::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
 use holdfast_core::registry::{RegistryEntry, access_key_row_key};
 use holdfast_core::types::bucket::AccessKey;
+use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::signature::key::{day_key, signing_key};
 use jiff::Timestamp;
 use jiff::tz::Offset;
 
 use super::ClusterClient;
+use super::remotes::{ReadSignature, SourceRead};
 use crate::encoding::to_hex;
 
 /// No secret has this prefix, because neither a command line nor a variable can hold a zero byte.
@@ -63,21 +65,24 @@ pub enum SecretQuestion {
     DayKey(u32),
     /// Whether `mac` signs `text`: by SigV4 for this scope, or by SigV2 if the scope is empty.
     Verify { scope: String, text: String, mac: Vec<u8> },
+    /// The signature of a read from the source of this bucket. It concerns the secret of a remote, not of a key.
+    Sign(BucketId, SourceRead),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum SecretAnswer {
-    /// The signature is wrong, the day is not recent, or the key no longer has this secret.
+    /// The signature is wrong, the day is not recent, the key no longer has this secret, or the read is refused.
     No,
     Verified,
     DayKey([u8; 32]),
+    Signed(ReadSignature),
 }
 
 impl SecretQuestion {
     pub(crate) fn answer(&self, secret: &str, now_s: u64) -> SecretAnswer {
         match self {
             Self::DayKey(day) if is_recent_day(*day, now_s) => SecretAnswer::DayKey(day_key(secret, &day.to_string())),
-            Self::DayKey(_) => SecretAnswer::No,
+            Self::DayKey(_) | Self::Sign(..) => SecretAnswer::No,
             Self::Verify { scope, text, mac } => {
                 let key = match scope.as_str() {
                     "" => hmac::Key::new(HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()),

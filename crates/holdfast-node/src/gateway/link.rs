@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
-use holdfast_core::types::bucket::AccessKey;
 use holdfast_core::types::ids::{NodeId, Partition, Position};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::FORMAT_LEVEL;
@@ -239,20 +238,21 @@ impl ClusterLink {
     /// first, so a frozen node delays few questions.
     pub(super) async fn ask_about_secret(
         &self,
-        key: &AccessKey,
+        key_id: &str,
+        fingerprint: &str,
         question: SecretQuestion,
     ) -> Result<SecretAnswer, ReadFault> {
         let ((client, mut answer), connections) =
             self.enter().zip(self.connections.get()).ok_or(ReadFault::Overloaded)?;
         let message = QuestionMessage {
             number: client.token,
-            key_id: key.id.clone(),
-            fingerprint: key.secret.clone(),
+            key_id: key_id.to_owned(),
+            fingerprint: fingerprint.to_owned(),
             question,
         };
         let (begun, mut from) = (Instant::now(), self.last_answered.load(Ordering::Relaxed));
         loop {
-            match connections.next_of_level(2, NodeId(from)) {
+            match connections.next_of_level(message.level(), NodeId(from)) {
                 Some(node) => {
                     connections.send(node, message.encode(), Bytes::new());
                     from = node.0.wrapping_add(1);

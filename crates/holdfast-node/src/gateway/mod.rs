@@ -20,13 +20,14 @@ use async_trait::async_trait;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::types::ids::{NodeId, Partition, Position, RequestId, Tick};
+use holdfast_core::types::ids::{BucketId, NodeId, Partition, Position, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
 
 pub(crate) use admission::{AdmittingNode, GatewayAdmission, TOO_OLD};
 pub use admission::{CERTIFICATE_LIFE_S_MAX, GatewayAdmissionError, GatewayIdentity, request_admission};
 pub use token::GatewayToken;
 
+use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{
     CachedEntry, ClusterClient, ClusterClientConfig, ClusterSize, RequestHandler, SecretAnswer, SecretQuestion,
     WeakClusterClient,
@@ -211,5 +212,9 @@ impl RequestHandler for Inner {
 
     async fn ask_about_secret(&self, key: &AccessKey, question: SecretQuestion) -> Result<SecretAnswer, ReadFault> {
         self.secrets.ask(&self.link(), key, question).await
+    }
+
+    async fn ask_for_signature(&self, bucket: BucketId, read: SourceRead) -> Result<Option<ReadSignature>, ReadFault> {
+        self.secrets.ask_for_signature(&self.link(), bucket, read).await
     }
 }

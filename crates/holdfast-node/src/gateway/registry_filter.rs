@@ -13,13 +13,14 @@ use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use holdfast_core::wire::request::{Answer, PageEntry, Put, PutValue, Request};
 
+use crate::cluster::remotes::SOURCE_KIND;
 use crate::cluster::secret_fingerprint;
 
 const SECRET_ROWS: &str = "s/secret/";
 /// A gateway reads this setting as a fingerprint, and so notices when the root key is replaced.
 const ROOT_KEY_ROW: &str = "s/secret/root-key";
-/// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation.
-const NODES_ROWS: [&str; 4] = [SECRET_ROWS, "s/token-key", "s/replaced/", "s/signed-out/"];
+/// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation, or redirect a remote.
+const NODES_ROWS: [&str; 5] = [SECRET_ROWS, "s/token-key", "s/replaced/", "s/signed-out/", "s/remote/"];
 
 pub(crate) fn concerns_registry(request: &Request) -> bool {
     named_buckets(request).any(|id| id == SYSTEM_BUCKET)
@@ -86,8 +87,40 @@ pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
         // Nodes would serve the rows of the registry as the objects of such a bucket.
         RegistryEntry::Bucket(bucket) => bucket.settings.id != SYSTEM_BUCKET,
         RegistryEntry::Key(_) => true,
-        RegistryEntry::Setting(_) => !NODES_ROWS.iter().any(|rows| put.key.key.starts_with(rows)),
+        RegistryEntry::Setting(_) => !is_nodes_row(&put.key.key),
     };
     // Nodes file an entry under the name inside it.
     (is_permitted && row.entry.row_key() == put.key.key).then_some(row)
+}
+
+/// By changing the source of a bucket, a gateway could have nodes sign reads of any bucket of a remote.
+fn is_nodes_row(row_key: &str) -> bool {
+    let of_bucket = row_key.strip_prefix("s/bucket/").and_then(|rest| rest.split_once('/'));
+    NODES_ROWS.iter().any(|rows| row_key.starts_with(rows)) || of_bucket.is_some_and(|(_, kind)| kind == SOURCE_KIND)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::registry::{bucket_setting_name, setting_row_key};
+
+    use super::*;
+    use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS};
+
+    #[test]
+    fn a_gateway_reads_remotes_without_their_secrets_and_changes_none() {
+        let may_read_and_write = |name: String| {
+            let row_key = setting_row_key(&name);
+            (may_read(&row_key), !is_nodes_row(&row_key))
+        };
+        assert_eq!(may_read_and_write(format!("{REMOTE_SECRETS}old")), (false, false));
+        assert_eq!(may_read_and_write(format!("{REMOTE_ADDRESSES}old")), (true, false));
+        assert_eq!(
+            may_read_and_write(BucketSource::setting_name(BucketId(7))),
+            (true, false)
+        );
+        assert_eq!(
+            may_read_and_write(bucket_setting_name(BucketId(7), "cors")),
+            (true, true)
+        );
+    }
 }

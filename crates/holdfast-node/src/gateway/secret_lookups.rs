@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::types::bucket::AccessKey;
+use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::ReadFault;
 use parking_lot::RwLock;
 use tokio::sync::{OnceCell, Semaphore};
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 
 use super::link::ClusterLink;
 use crate::clock::unix_s;
+use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{SecretAnswer, SecretQuestion, is_recent_day};
 
 /// Day keys that are remembered. Beyond this number, an arbitrary one is forgotten.
@@ -33,6 +35,7 @@ pub(super) struct SecretLookups {
     day_keys: RwLock<HashMap<(String, u32), DayKeySlot>>,
     day_key_turns: Semaphore,
     signature_turns: Semaphore,
+    source_turns: Semaphore,
 }
 
 impl SecretLookups {
@@ -41,6 +44,7 @@ impl SecretLookups {
             day_keys: RwLock::default(),
             day_key_turns: Semaphore::new(QUESTIONS_MAX),
             signature_turns: Semaphore::new(QUESTIONS_MAX),
+            source_turns: Semaphore::new(QUESTIONS_MAX),
         }
     }
 
@@ -51,21 +55,43 @@ impl SecretLookups {
         question: SecretQuestion,
     ) -> Result<SecretAnswer, ReadFault> {
         let SecretQuestion::DayKey(day) = question else {
-            return in_time(in_turn(&self.signature_turns, link.ask_about_secret(key, question))).await;
+            return in_time(in_turn(
+                &self.signature_turns,
+                link.ask_about_secret(&key.id, &key.secret, question),
+            ))
+            .await;
         };
         let Some(slot) = self.slot((key.secret.clone(), day)) else {
             return Ok(SecretAnswer::No);
         };
         if let Some(known) = slot.get() {
-            return Ok(*known);
+            return Ok(known.clone());
         }
         let ask = || async {
-            match in_turn(&self.day_key_turns, link.ask_about_secret(key, question)).await {
+            match in_turn(
+                &self.day_key_turns,
+                link.ask_about_secret(&key.id, &key.secret, question),
+            )
+            .await
+            {
                 Ok(day_key @ SecretAnswer::DayKey(_)) => Ok(day_key),
                 not_remembered => Err(not_remembered),
             }
         };
-        in_time(async { slot.get_or_try_init(ask).await.copied().or_else(|other| other) }).await
+        in_time(async { slot.get_or_try_init(ask).await.cloned().or_else(|other| other) }).await
+    }
+
+    pub(super) async fn ask_for_signature(
+        &self,
+        link: &ClusterLink,
+        bucket: BucketId,
+        read: SourceRead,
+    ) -> Result<Option<ReadSignature>, ReadFault> {
+        let ask = link.ask_about_secret("", "", SecretQuestion::Sign(bucket, read));
+        Ok(match in_time(in_turn(&self.source_turns, ask)).await? {
+            SecretAnswer::Signed(signature) => Some(signature),
+            _ => None,
+        })
     }
 
     /// `None`: no node would give out this key.

@@ -1,6 +1,10 @@
 //! A gateway's questions about secrets, and the answers of nodes, as bytes. They travel on the
 //! connections that carry the core's messages, and differ from those in their first byte.
 
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::VERSIONS_LEVEL;
+
+use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{SecretAnswer, SecretQuestion};
 use crate::encoding::{FieldReader, Malformed, put_bytes};
 
@@ -8,6 +12,10 @@ const FIRST_BYTE: u8 = 0xf0;
 const NAME_BYTES_MAX: usize = 1024;
 /// The fields of a browser form are shorter.
 const SIGNED_BYTES_MAX: usize = 2 << 20;
+/// Limits the parameters of a read from a source, and its headers.
+const PAIRS_MAX: u32 = 64;
+/// The format level from which nodes answer questions about the secrets of keys.
+const KEY_QUESTIONS_LEVEL: u16 = 2;
 /// A whole message, by which a node tells a gateway to renew its certificate now.
 pub(crate) const RENEW_NOW: &[u8] = &[0xf1];
 
@@ -25,6 +33,14 @@ pub(crate) struct QuestionMessage {
 }
 
 impl QuestionMessage {
+    /// The lowest format level of a node that can answer.
+    pub(crate) const fn level(&self) -> u16 {
+        match self.question {
+            SecretQuestion::DayKey(_) | SecretQuestion::Verify { .. } => KEY_QUESTIONS_LEVEL,
+            SecretQuestion::Sign(..) => VERSIONS_LEVEL,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = [&[FIRST_BYTE][..], &self.number.to_le_bytes()].concat();
         put_bytes(&mut out, self.key_id.as_bytes());
@@ -39,6 +55,14 @@ impl QuestionMessage {
                 for field in [scope.as_bytes(), text.as_bytes(), mac] {
                     put_bytes(&mut out, field);
                 }
+            }
+            SecretQuestion::Sign(bucket, read) => {
+                out.push(2);
+                out.extend_from_slice(&bucket.0.to_le_bytes());
+                out.push(read.is_head.into());
+                put_bytes(&mut out, read.key.as_bytes());
+                put_pairs(&mut out, &read.query);
+                put_pairs(&mut out, &read.headers);
             }
         }
         out
@@ -58,19 +82,52 @@ impl QuestionMessage {
                     text: fields.text(SIGNED_BYTES_MAX)?,
                     mac: fields.bytes(SIGNED_BYTES_MAX)?.to_vec(),
                 },
+                2 => SecretQuestion::Sign(
+                    BucketId(fields.u64()?),
+                    SourceRead {
+                        is_head: fields.u8()? != 0,
+                        key: fields.text(SIGNED_BYTES_MAX)?,
+                        query: read_pairs(&mut fields)?,
+                        headers: read_pairs(&mut fields)?,
+                    },
+                ),
                 _ => return Err(Malformed),
             },
         })
     }
 }
 
+fn put_pairs(out: &mut Vec<u8>, pairs: &[(String, String)]) {
+    out.extend_from_slice(&(pairs.len() as u32).to_le_bytes());
+    for (name, value) in pairs {
+        put_bytes(out, name.as_bytes());
+        put_bytes(out, value.as_bytes());
+    }
+}
+
+fn read_pairs(fields: &mut FieldReader<'_>) -> Result<Vec<(String, String)>, Malformed> {
+    let count = Some(fields.u32()?).filter(|count| *count <= PAIRS_MAX);
+    (0..count.ok_or(Malformed)?)
+        .map(|_| Ok((fields.text(NAME_BYTES_MAX)?, fields.text(SIGNED_BYTES_MAX)?)))
+        .collect()
+}
+
 pub(crate) fn encode_answer(number: u64, answer: &SecretAnswer) -> Vec<u8> {
-    let (tag, key): (u8, &[u8]) = match answer {
-        SecretAnswer::No => (0, &[]),
-        SecretAnswer::Verified => (1, &[]),
-        SecretAnswer::DayKey(key) => (2, key),
-    };
-    [&[FIRST_BYTE][..], &number.to_le_bytes(), &[tag], key].concat()
+    let mut out = [&[FIRST_BYTE][..], &number.to_le_bytes()].concat();
+    match answer {
+        SecretAnswer::No => out.push(0),
+        SecretAnswer::Verified => out.push(1),
+        SecretAnswer::DayKey(key) => {
+            out.push(2);
+            out.extend_from_slice(key);
+        }
+        SecretAnswer::Signed(signature) => {
+            out.push(3);
+            put_bytes(&mut out, signature.date.as_bytes());
+            put_bytes(&mut out, signature.authorization.as_bytes());
+        }
+    }
+    out
 }
 
 pub(super) fn decode_answer(head: &[u8]) -> Result<(u64, SecretAnswer), Malformed> {
@@ -80,6 +137,10 @@ pub(super) fn decode_answer(head: &[u8]) -> Result<(u64, SecretAnswer), Malforme
         0 => Ok((number, SecretAnswer::No)),
         1 => Ok((number, SecretAnswer::Verified)),
         2 => Ok((number, SecretAnswer::DayKey(fields.array()?))),
+        3 => {
+            let (date, authorization) = (fields.text(NAME_BYTES_MAX)?, fields.text(SIGNED_BYTES_MAX)?);
+            Ok((number, SecretAnswer::Signed(ReadSignature { date, authorization })))
+        }
         _ => Err(Malformed),
     }
 }
@@ -114,5 +175,33 @@ mod tests {
             all.extend(bytes);
         }
         crate::golden::check("gateway-secret-messages", &all);
+    }
+
+    #[test]
+    fn a_read_from_a_source_and_its_signature_keep_their_format() {
+        let read = SourceRead {
+            is_head: true,
+            key: "k".into(),
+            query: vec![("q".into(), String::new())],
+            headers: Vec::new(),
+        };
+        let message = QuestionMessage {
+            number: 7,
+            key_id: String::new(),
+            fingerprint: String::new(),
+            question: SecretQuestion::Sign(BucketId(9), read),
+        };
+        let bytes = message.encode();
+        assert_eq!(
+            &bytes[17..],
+            b"\x02\x09\0\0\0\0\0\0\0\x01\x01\0\0\0k\x01\0\0\0\x01\0\0\0q\0\0\0\0\0\0\0\0"
+        );
+        assert_eq!(QuestionMessage::decode(&bytes), Ok(message));
+        assert!((0..bytes.len()).all(|length| QuestionMessage::decode(&bytes[..length]).is_err()));
+        let (date, authorization) = ("d".into(), "a".into());
+        let answer = SecretAnswer::Signed(ReadSignature { date, authorization });
+        let bytes = encode_answer(7, &answer);
+        assert_eq!(&bytes[9..], b"\x03\x01\0\0\0d\x01\0\0\0a");
+        assert!(decode_answer(&bytes) == Ok((7, answer)));
     }
 }

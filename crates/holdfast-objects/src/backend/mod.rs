@@ -1,11 +1,13 @@
 //! The state that all requests and jobs of one server share: its client, its keys and its caches.
 //!
 //! This module only holds that state: `config.rs` the settings, `configuration_cache.rs`, `policy_cache.rs` and
-//! `upload_cache.rs` the caches, and `usage_meters.rs` the meters of quotas. The modules above it have the logic.
+//! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, and `usage_meters.rs` the meters
+//! of quotas. The modules above it have the logic.
 
 mod config;
 mod configuration_cache;
 mod policy_cache;
+pub(crate) mod remote_clients;
 mod upload_cache;
 pub(crate) mod usage_meters;
 
@@ -31,6 +33,7 @@ use crate::server::samples::RequestSamples;
 use crate::server::{NodeControl, NotReady, PreferenceLists, Server, SharedReadiness};
 use configuration_cache::ConfigurationCache;
 use policy_cache::PolicyCache;
+use remote_clients::RemoteClients;
 use upload_cache::{EncryptedUploads, UploadHeaders};
 use usage_meters::UsageMeters;
 
@@ -50,6 +53,7 @@ pub struct Backend {
     pub providers: MetadataCache,
     readiness: SharedReadiness,
     pub(crate) policies: PolicyCache,
+    pub(crate) remote_clients: RemoteClients,
     pub(crate) upload_headers: UploadHeaders,
     cluster_id: OnceLock<String>,
     pub region: String,
@@ -84,6 +88,7 @@ impl Backend {
             providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),
             policies: PolicyCache::default(),
+            remote_clients: RemoteClients::default(),
             upload_headers: UploadHeaders::default(),
             cluster_id: OnceLock::new(),
         }

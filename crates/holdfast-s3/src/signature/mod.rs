@@ -10,6 +10,7 @@ pub mod key;
 mod mismatch;
 mod of_request;
 pub mod sign;
+pub mod source_read;
 mod v2;
 pub mod v4;
 mod without_secret;

@@ -22,7 +22,7 @@ use holdfast_core::wire::request::{
 use tracing::warn;
 
 use crate::clock::unix_s;
-use crate::cluster::{SecretAnswer, is_withheld};
+use crate::cluster::{SecretAnswer, SecretQuestion, is_withheld};
 use crate::gateway::registry_filter;
 use crate::gateway::secret_messages::{QuestionMessage, encode_answer, is_secret_message};
 use crate::lease_protocol::is_lease_message;
@@ -96,10 +96,16 @@ impl Inner {
 impl RunningNode {
     /// A node that cannot read the key stays silent, and the gateway asks another one.
     async fn answer_question(self, gateway: NodeId, message: QuestionMessage) {
-        if let Ok(secret) = self.client.withheld_secret(&message.key_id, &message.fingerprint).await
+        let answer = if let SecretQuestion::Sign(bucket, read) = &message.question {
+            let signature = self.client.sign_for_gateway(*bucket, read).await;
+            signature.map(|signature| signature.map_or(SecretAnswer::No, SecretAnswer::Signed))
+        } else {
+            let secret = self.client.withheld_secret(&message.key_id, &message.fingerprint).await;
+            secret.map(|secret| secret.map_or(SecretAnswer::No, |secret| message.question.answer(&secret, unix_s())))
+        };
+        if let Ok(answer) = answer
             && let Some(peers) = self.inner.peers.get()
         {
-            let answer = secret.map_or(SecretAnswer::No, |secret| message.question.answer(&secret, unix_s()));
             peers.send(gateway, encode_answer(message.number, &answer), Bytes::new());
         }
     }

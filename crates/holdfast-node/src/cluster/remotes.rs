@@ -1,0 +1,179 @@
+//! Other S3 stores as the registry keeps them, and the signing of reads from them.
+//!
+//! **Invariants.** Only nodes write these settings, and only nodes read a remote's secret. For a gateway, a node
+//! signs single reads within the source of a bucket that an import still fills.
+//!
+//! **Weak:** a store accepts a signature for 15 minutes, so a gateway can repeat a read that long after the import.
+
+use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::request::ReadFault;
+use holdfast_s3::signature::sign::RequestSigner;
+
+use super::ClusterClient;
+use crate::clock::unix_s;
+
+pub use holdfast_s3::signature::source_read::{ReadSignature, SourceRead};
+
+/// The beginning of the setting that holds a [`RemoteAddress`].
+pub const REMOTE_ADDRESSES: &str = "remote/";
+/// The beginning of the setting that holds a [`Remote`]. It repeats the address, so that a node never sends a
+/// new key's signature to an old address.
+pub const REMOTE_SECRETS: &str = "secret/remote/";
+/// The setting of a bucket that holds its [`BucketSource`].
+pub(crate) const SOURCE_KIND: &str = "source";
+
+/// What a gateway may know of a remote. Only `ca` may contain line breaks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteAddress {
+    /// Scheme, host and port, without a final slash or a default port.
+    pub url: String,
+    pub region: String,
+    pub key_id: String,
+    /// The only authority to trust, in PEM.
+    pub ca: Option<String>,
+}
+
+/// Another S3 store and the key to it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Remote {
+    pub address: RemoteAddress,
+    pub secret: String,
+}
+
+/// The bucket of a remote that fills a bucket here.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BucketSource {
+    pub remote: String,
+    pub bucket: String,
+}
+
+impl RemoteAddress {
+    #[must_use]
+    pub fn encode(&self) -> String {
+        [&self.url, &self.region, &self.key_id, self.ca.as_deref().unwrap_or("")].join("\n")
+    }
+
+    pub fn decode(stored: &str) -> Result<Self, ReadFault> {
+        let mut lines = stored.splitn(4, '\n');
+        let mut line = || lines.next().map(str::to_owned).ok_or(ReadFault::Damaged);
+        Ok(Self {
+            url: line()?,
+            region: line()?,
+            key_id: line()?,
+            ca: Some(line()?).filter(|ca| !ca.is_empty()),
+        })
+    }
+}
+
+impl Remote {
+    #[must_use]
+    pub fn encode(&self) -> String {
+        format!("{}\n{}", self.secret, self.address.encode())
+    }
+
+    fn decode(stored: &str) -> Result<Self, ReadFault> {
+        let (secret, address) = stored.split_once('\n').ok_or(ReadFault::Damaged)?;
+        Ok(Self {
+            address: RemoteAddress::decode(address)?,
+            secret: secret.to_owned(),
+        })
+    }
+
+    /// `None`: the read could address another bucket, or one of its headers is malformed.
+    #[must_use]
+    pub fn sign(&self, bucket: &str, read: &SourceRead, now_s: u64) -> Option<ReadSignature> {
+        let signer = RequestSigner {
+            key_id: &self.address.key_id,
+            secret: &self.secret,
+            region: &self.address.region,
+            now_s,
+        };
+        signer.sign_read(&self.address.url, bucket, read)
+    }
+}
+
+impl ClusterClient {
+    /// The remote of this name with its secret. A gateway cannot read it.
+    pub async fn remote(&self, name: &str) -> Result<Option<Remote>, ReadFault> {
+        let stored = self.setting(&[REMOTE_SECRETS, name].concat()).await?;
+        stored.as_deref().map(Remote::decode).transpose()
+    }
+
+    pub async fn remote_address(&self, name: &str) -> Result<Option<RemoteAddress>, ReadFault> {
+        let stored = self.setting(&[REMOTE_ADDRESSES, name].concat()).await?;
+        stored.as_deref().map(RemoteAddress::decode).transpose()
+    }
+
+    pub async fn bucket_source(&self, bucket: BucketId) -> Result<Option<BucketSource>, ReadFault> {
+        let stored = self.setting(&BucketSource::setting_name(bucket)).await?;
+        stored.as_deref().map(BucketSource::decode).transpose()
+    }
+
+    /// On a gateway: has a node sign a read from the source of this bucket. `None` if the node refuses.
+    pub async fn ask_for_signature(
+        &self,
+        bucket: BucketId,
+        read: SourceRead,
+    ) -> Result<Option<ReadSignature>, ReadFault> {
+        self.inner.handler.ask_for_signature(bucket, read).await
+    }
+
+    /// On a node: the answer to [`Self::ask_for_signature`].
+    pub(crate) async fn sign_for_gateway(
+        &self,
+        bucket: BucketId,
+        read: &SourceRead,
+    ) -> Result<Option<ReadSignature>, ReadFault> {
+        let known = self.registry().bucket_by_id(bucket).map(|known| known.settings);
+        let settings = match known {
+            Some(settings) => Some(settings),
+            // The bucket may be so new that this node has not heard of it.
+            None => (self.buckets().await?.iter().map(|listed| listed.settings)).find(|listed| listed.id == bucket),
+        };
+        if settings.is_some_and(|settings| settings.has_source())
+            && let Some(source) = self.bucket_source(bucket).await?
+            && let Some(remote) = self.remote(&source.remote).await?
+        {
+            return Ok(remote.sign(&source.bucket, read, unix_s()));
+        }
+        Ok(None)
+    }
+}
+
+impl BucketSource {
+    #[must_use]
+    pub fn setting_name(bucket: BucketId) -> String {
+        bucket_setting_name(bucket, SOURCE_KIND)
+    }
+
+    #[must_use]
+    pub fn encode(&self) -> String {
+        format!("{}/{}", self.remote, self.bucket)
+    }
+
+    fn decode(stored: &str) -> Result<Self, ReadFault> {
+        let (remote, bucket) = stored.split_once('/').ok_or(ReadFault::Damaged)?;
+        Ok(Self {
+            remote: remote.to_owned(),
+            bucket: bucket.to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STORED: &str = "a secret\nhttp://old:9000\nus-east-1\nadmin\n-----BEGIN\n-----END\n";
+
+    #[test]
+    fn settings_keep_their_format() {
+        let remote = Remote::decode(STORED).unwrap();
+        assert_eq!((&*remote.secret, &*remote.address.key_id), ("a secret", "admin"));
+        assert_eq!(remote.address.ca.as_deref(), Some("-----BEGIN\n-----END\n"));
+        assert_eq!(remote.encode(), STORED);
+        assert_eq!(RemoteAddress::decode("http://old\nr\nid\n").unwrap().ca, None);
+        assert_eq!(BucketSource::decode("old/photos").unwrap().encode(), "old/photos");
+    }
+}
