@@ -161,6 +161,13 @@ groups:
         annotations:
           summary: "a bucket refuses writes, because too many of its events wait for a webhook"
           do: "`holdfast webhook list` names both, and `holdfast webhook test NAME` says why the receiver fails"
+      - alert: HoldfastImportStalled
+        expr: max by (job) (holdfast_health_finding{kind="import_stalled"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "an import makes no progress, and clients may be unable to read its bucket"
+          do: "`holdfast import status` has the bucket and the cause"
       - alert: HoldfastMasterKeyMissing
         expr: max by (job) (holdfast_health_finding{kind="master_key_missing"}) == 1
         for: 1m

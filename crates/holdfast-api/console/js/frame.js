@@ -13,6 +13,7 @@ const PAGES = [
   ["conflicts", "/console/conflicts", "Conflicts"],
   ["activity", "/console/activity", "Activity"],
   ["keys", "/console/keys", "Keys"],
+  ["imports", "/console/imports", "Imports"],
 ];
 
 /** The navigation entry of pages that have none of their own. */

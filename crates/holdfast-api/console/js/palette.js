@@ -36,7 +36,7 @@ export function open({ session, signOut }) {
     const entry = (title, kind, path) => ({ title, kind, act: () => go(path) });
     const found = [
       entry("Ring", "page", "/console/ring"), entry("Buckets", "page", "/console/buckets"), entry("Nodes", "page", "/console/nodes"),
-      entry("Layout", "page", "/console/layout"),
+      entry("Layout", "page", "/console/layout"), entry("Imports", "page", "/console/imports"),
       entry("Conflicts", "page", "/console/conflicts"), entry("Activity", "page", "/console/activity"), entry("Keys", "page", "/console/keys"),
       ...(live.view?.members || []).map((one) => entry(one.name, "node", paths.node(one.name))),
       entry("New bucket", "action", "/console/buckets?new=1"),

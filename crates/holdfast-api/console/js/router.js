@@ -18,11 +18,13 @@ const ROUTES = [
   [/^\/console\/conflicts\/([^/]+)$/, "conflict", "Conflict"],
   [/^\/console\/activity\/?$/, "activity", "Activity"],
   [/^\/console\/layout\/?$/, "layout", "Layout"],
+  [/^\/console\/imports\/?$/, "imports", "Imports"],
   [/^\/console\/keys\/?$/, "keys", "Keys"],
 ];
 
-/** A limited key may not look at the cluster. */
-export const mayOpen = (session, page) => !session.limited || !["ring", "nodes", "node", "layout", "activity", "keys"].includes(page);
+/** A limited key may not look at the cluster, and only operators see imports. */
+export const mayOpen = (session, page) =>
+  page === "imports" ? session.manages_keys : !session.limited || !["ring", "nodes", "node", "layout", "activity", "keys"].includes(page);
 
 export const paths = {
   access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,

@@ -63,6 +63,7 @@ files![
     "js/pages/conflicts.js",
     "js/pages/conflict.js",
     "js/pages/activity.js",
+    "js/pages/imports.js",
     "js/pages/keys.js",
 ];
 

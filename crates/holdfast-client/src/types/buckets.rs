@@ -64,6 +64,9 @@ pub struct BucketJson {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub public: bool,
+    /// Whether it is being filled from another store. Absent if not
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub importing: bool,
     #[serde(flatten)]
     pub ownership: OwnershipJson,
     #[serde(flatten)]

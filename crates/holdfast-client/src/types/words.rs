@@ -48,6 +48,7 @@ pub fn finding_kinds() -> Object {
         "catching_up",
         "writes_waiting",
         "events_waiting",
+        "import_stalled",
         "disk_low",
         "garbage_backlog",
         "certificate_expiring",

@@ -15,6 +15,7 @@ use holdfast_client::types::buckets::{BucketInfo, BucketJson, BucketMade, Bucket
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::{self, Bucket};
+use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
@@ -132,6 +133,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         mode: if bucket.settings.strict { "strict" } else { "available" }.into(),
         settings_version: bucket.settings.version,
         public: backend.is_public(bucket),
+        importing: bucket.settings.import == ImportState::Running,
         ownership: ownership::ownership_json(&bucket.access),
         versions: settings_of(bucket),
     }

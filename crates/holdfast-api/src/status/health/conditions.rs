@@ -27,6 +27,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.event_findings());
         findings.extend(self.master_key_findings());
         findings.extend(self.garbage_backlog());
+        findings.extend(self.stalled_imports());
         findings
     }
 
@@ -35,5 +36,18 @@ impl ClusterHealth<'_> {
         self.reporting()
             .filter_map(|(member, report)| Some((member, report.conditions.get(kind.name())?)))
             .collect()
+    }
+
+    /// The sum of the members' counts, and their details after a colon.
+    pub(super) fn total_of(&self, kind: FindingKind) -> Option<(u64, String)> {
+        let raised = self.raised(kind);
+        let count = raised.iter().map(|(_, one)| one.count).reduce(u64::saturating_add)?;
+        let details = raised.iter().map(|(_, one)| one.detail.as_str());
+        let details = details
+            .filter(|detail| !detail.is_empty())
+            .collect::<Vec<_>>()
+            .join(", ");
+        let colon = if details.is_empty() { "" } else { ": " };
+        Some((count, format!("{colon}{details}")))
     }
 }

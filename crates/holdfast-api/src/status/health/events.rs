@@ -16,17 +16,4 @@ impl ClusterHealth<'_> {
         });
         full.into_iter().chain(waiting).collect()
     }
-
-    /// The sum of the members' counts, and their details after a colon.
-    fn total_of(&self, kind: FindingKind) -> Option<(u64, String)> {
-        let raised = self.raised(kind);
-        let count = raised.iter().map(|(_, one)| one.count).reduce(u64::saturating_add)?;
-        let details = raised.iter().map(|(_, one)| one.detail.as_str());
-        let details = details
-            .filter(|detail| !detail.is_empty())
-            .collect::<Vec<_>>()
-            .join(", ");
-        let colon = if details.is_empty() { "" } else { ": " };
-        Some((count, format!("{colon}{details}")))
-    }
 }

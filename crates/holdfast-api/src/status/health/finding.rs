@@ -55,6 +55,7 @@ pub(crate) enum FindingKind {
     CatchingUp,
     WritesWaiting,
     EventsWaiting,
+    ImportStalled,
     DiskLow,
     GarbageBacklog,
     CertificateExpiring,
@@ -87,6 +88,7 @@ impl FindingKind {
         Self::CatchingUp,
         Self::WritesWaiting,
         Self::EventsWaiting,
+        Self::ImportStalled,
         Self::DiskLow,
         Self::GarbageBacklog,
         Self::CertificateExpiring,
@@ -136,6 +138,7 @@ impl FindingKind {
             Self::AllNodesNeeded => "all_nodes_needed",
             Self::EventQueueFull => EVENT_QUEUE_FULL,
             Self::EventsWaiting => EVENTS_WAITING,
+            Self::ImportStalled => "import_stalled",
             Self::SingleCopy => "single_copy",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
         }
@@ -160,6 +163,7 @@ impl FindingKind {
             Self::Changing => "A change is under way.",
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
+            Self::ImportStalled => "An import is stalled.",
             Self::DiskLow => "Disk space is low.",
             Self::GarbageBacklog => "Deleted data is piling up.",
             Self::CertificateExpiring => "A certificate expires soon.",
@@ -264,6 +268,9 @@ impl FindingKind {
             Self::EventQueueFull | Self::EventsWaiting => {
                 "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
                  of each bucket"
+            }
+            Self::ImportStalled => {
+                "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
             }
             Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
             Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",

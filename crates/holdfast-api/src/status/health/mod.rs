@@ -13,6 +13,7 @@ mod copies;
 mod events;
 mod finding;
 mod garbage;
+mod imports;
 mod losses;
 mod master_key;
 mod members;

@@ -457,6 +457,15 @@ fn a_condition_of_one_member_is_a_finding_until_it_is_cleared() {
 }
 
 #[test]
+fn a_stalled_import_is_named_with_its_cause() {
+    let (mut story, conditions) = (Story::of(3), MemberConditions::default());
+    conditions.raise(FindingKind::ImportStalled.name(), 1, "photos: old does not answer.");
+    story.report(2).conditions = conditions.all();
+    let stalled = "1 import makes no progress: photos: old does not answer. All 3 nodes up.";
+    story.says(Warning, Ok, stalled);
+}
+
+#[test]
 fn overdue_garbage_is_a_finding_until_it_is_collected() {
     let (mut story, conditions) = (Story::of(3), MemberConditions::default());
     let report = |story: &mut Story, number, overdue_bodies| {
