@@ -65,7 +65,17 @@ impl RegistryEntry {
                     && !bucket.needs_versions_level()
                     && bucket.access == BucketAccess::default()
             }
-            Self::Key(key) => key.policy.is_none() && key.user.is_none(),
+            Self::Key(key) => key.policy.is_none() && key.user.is_none() && !key.needs_versions_level(),
+            Self::Setting(_) => false,
+        }
+    }
+
+    /// Whether only programs of format level 5 can read the entry.
+    #[must_use]
+    pub fn needs_versions_level(&self) -> bool {
+        match self {
+            Self::Bucket(bucket) => bucket.needs_versions_level(),
+            Self::Key(key) => key.needs_versions_level(),
             Self::Setting(_) => false,
         }
     }

@@ -7,7 +7,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
-use holdfast_core::types::bucket::KeyState;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::is_secret_of;
 use holdfast_objects::access::tickets::SESSIONS;
@@ -153,7 +152,10 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
         .client
         .access_key(given.access_key_id.trim())
         .await?;
-    let key = key.filter(|key| key.state == KeyState::Enabled && is_secret_of(key, given.secret_access_key.trim()));
+    // Spaces around a secret mostly come from pasting it, but a chosen secret may have them.
+    let secret = given.secret_access_key.as_str();
+    let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
+    let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
     Ok(key.map(|key| authenticator.verifier.key_holder(key, source)))
 }
 

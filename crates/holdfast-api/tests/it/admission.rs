@@ -32,6 +32,8 @@ pub fn add_key(server: &Server, id: &str, user: Option<&str>, actions: &[&str], 
         state: KeyState::Enabled,
         policy: Some(policy.to_string().into()),
         user: user.map(Into::into),
+        boundary: None,
+        expires_s: None,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let created = server.memory.client().create_access_key_once(key);

@@ -84,6 +84,8 @@ async fn no_change_of_a_key_is_lost() {
         state: KeyState::Enabled,
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     };
     client.create_access_key_once(key).await.unwrap();
     let append = |key: Option<AccessKey>| {

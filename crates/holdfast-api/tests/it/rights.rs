@@ -24,6 +24,8 @@ fn with_key() -> Server {
         state: KeyState::Enabled,
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime

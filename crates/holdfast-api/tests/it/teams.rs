@@ -35,6 +35,8 @@ pub fn add_key(server: &Server, id: &str, user: Option<&str>, statements: Option
         state: KeyState::Enabled,
         policy: statements.map(|statements| policy(&statements).into()),
         user: user.map(Into::into),
+        boundary: None,
+        expires_s: None,
     };
     block_on(server.memory.client().create_access_key_once(key)).unwrap();
 }

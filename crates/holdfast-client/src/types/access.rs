@@ -44,7 +44,7 @@ pub struct KeyRights {
 }
 
 /// Settings of a new access key. Without `user`, `policy` and `rights`, it may use all buckets
-#[derive(Default, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewKey {
@@ -78,6 +78,34 @@ pub struct NewKey {
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
+    /// Default: a new one. It must not be the name of a user, `admin` or `anonymous`
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[A-Za-z0-9_.@+-]{3,128}$"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key_id: Option<String>,
+    /// 8 to 512 bytes without control characters. Default: a new one
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_access_key: Option<String>,
+    /// The JSON text of a second policy, which must allow every request too
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub boundary: Option<String>,
+    /// From this time on, the key is refused like a disabled one. It must be in the future
+    #[cfg_attr(feature = "openapi", schema(format = DateTime))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+    /// The key is refused until it is enabled
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+}
+
+/// Leaves out the secret.
+impl std::fmt::Debug for NewKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NewKey")
+            .field("name", &self.name)
+            .field("access_key_id", &self.access_key_id)
+            .field("user", &self.user)
+            .finish_non_exhaustive()
+    }
 }
 
 /// An access key without its secret
@@ -101,6 +129,14 @@ pub struct Key {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub policy: Option<String>,
+    /// The JSON text of a second policy, which must allow every request too
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub boundary: Option<String>,
+    /// From this time on, the key is refused like a disabled one
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(format = DateTime, required = false, nullable = false))]
+    pub expires: Option<String>,
     /// Where its policy does not do what it seems to say. Absent if there is nothing to say
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(required = false))]

@@ -196,6 +196,9 @@ const KEY_ID_PREFIX: &str = "HF";
 /// The other characters of the id: 32, so five bits each.
 const KEY_ID_ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
+/// The characters that ids may have from format level 5 on.
+const NEWER_ID_CHARACTERS: [char; 2] = ['@', '+'];
+
 /// Makes the id of a new access key from at least 90 random bits.
 #[must_use]
 pub fn key_id(random: u128) -> String {
@@ -207,17 +210,30 @@ pub fn key_id(random: u128) -> String {
     id
 }
 
-/// Whether [`key_id`] can have made this id. The owner of the root key chooses its id, which need
-/// not look so.
-///
-/// A request with any other id is refused without asking a disk. A later release that makes ids of another
-/// shape must wait until all members accept them.
+/// Whether [`key_id`] can have made this id. An id that an operator chose need not look so.
 #[must_use]
 pub fn is_key_id(id: &str) -> bool {
     id.len() == KEY_ID_LENGTH
         && id
             .strip_prefix(KEY_ID_PREFIX)
             .is_some_and(|rest| rest.bytes().all(|byte| KEY_ID_ALPHABET.contains(&byte)))
+}
+
+/// Whether an access key may have this id. A request with any other id is refused without a read.
+///
+/// Signatures, tickets and principals use `/`, `:` and `~` as separators, and policies take `*`, `?` and `$` for patterns.
+#[must_use]
+pub fn is_valid_key_id(id: &str) -> bool {
+    (3..=128).contains(&id.len())
+        && id
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.@+".contains(&byte))
+}
+
+/// Whether programs below format level 5 accept this id, too.
+#[must_use]
+pub fn is_plain_key_id(id: &str) -> bool {
+    is_valid_key_id(id) && !id.contains(NEWER_ID_CHARACTERS)
 }
 
 /// An access key with its secret.
@@ -235,6 +251,24 @@ pub struct AccessKey {
     pub policy: Option<Arc<str>>,
     /// The user to whose buckets the key is limited. `None`: all buckets.
     pub user: Option<Arc<str>>,
+    /// A second policy, which must allow every request too, like a permissions boundary in AWS.
+    pub boundary: Option<Arc<str>>,
+    /// From this Unix second on, the key is refused like a disabled one.
+    pub expires_s: Option<u64>,
+}
+
+impl AccessKey {
+    /// Whether clients may authenticate with the key at this Unix second.
+    #[must_use]
+    pub fn is_active(&self, now_s: u64) -> bool {
+        self.state == KeyState::Enabled && self.expires_s.is_none_or(|expires_s| now_s < expires_s)
+    }
+
+    /// Whether programs below format level 5 would give the key more rights, or misread its id in a ticket.
+    #[must_use]
+    pub fn needs_versions_level(&self) -> bool {
+        self.boundary.is_some() || self.expires_s.is_some() || self.id.contains(NEWER_ID_CHARACTERS)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -272,18 +272,28 @@ fn access_key() -> BoxedStrategy<RegistryEntry> {
         Just(KeyState::Disabled),
         Just(KeyState::Deleted)
     ];
-    (text(), text(), text(), number(), state, shared_text(), shared_text())
-        .prop_map(|(id, secret, name, created_ms, state, policy, user)| {
-            RegistryEntry::Key(AccessKey {
-                id,
-                secret,
-                name,
-                created_ms,
-                state,
-                policy,
-                user,
-            })
-        })
+    let limits = (
+        shared_text(),
+        shared_text(),
+        shared_text(),
+        proptest::option::of(number()),
+    );
+    (text(), text(), text(), number(), state, limits)
+        .prop_map(
+            |(id, secret, name, created_ms, state, (policy, user, boundary, expires_s))| {
+                RegistryEntry::Key(AccessKey {
+                    id,
+                    secret,
+                    name,
+                    created_ms,
+                    state,
+                    policy,
+                    user,
+                    boundary,
+                    expires_s,
+                })
+            },
+        )
         .boxed()
 }
 

@@ -225,6 +225,8 @@ pub fn access_key() -> AccessKey {
         state: KeyState::Disabled,
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     }
 }
 
@@ -239,6 +241,13 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
     };
     let of_user = AccessKey {
         user: Some("alice".into()),
+        ..access_key()
+    };
+    let bounded = AccessKey {
+        id: "ann@example.org".into(),
+        policy: Some("{}".into()),
+        boundary: Some("[]".into()),
+        expires_s: Some(1_800_000_000),
         ..access_key()
     };
     let setting = StoredSetting {
@@ -296,6 +305,7 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
             row(RegistryEntry::Bucket(owned), Bytes::new()),
         ),
         ("entry-key-user", row(RegistryEntry::Key(of_user), Bytes::new())),
+        ("entry-key-boundary", row(RegistryEntry::Key(bounded), Bytes::new())),
         ("entry-setting", row(RegistryEntry::Setting(setting), Bytes::new())),
         ("entry-key", row(RegistryEntry::Key(access_key()), Bytes::new())),
         (

@@ -39,7 +39,7 @@ pub use bodies::writer::ChunkedWriter;
 pub use context_tokens::{OpenedContext, confirmed_part};
 pub use fair_pool::{FairPool, PoolShare, Tenant};
 pub use holdfast_core::wire::registry_change::DeleteBucketFault;
-pub use registry::access_keys::{RootKey, is_valid_key_id};
+pub use registry::access_keys::RootKey;
 pub use registry::buckets::{CreateBucket, CreateBucketOutcome, LOCKED_COPIES_MIN};
 pub use registry::leases::LeaseStats;
 pub use registry::pins::{CLUSTER_KEYS, NAMED_KEYS};

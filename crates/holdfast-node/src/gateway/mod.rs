@@ -19,7 +19,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::registry::{Registry, RegistryEntry};
-use holdfast_core::types::bucket::AccessKey;
+use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_core::types::ids::{BucketId, NodeId, Partition, Position, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
 
@@ -175,7 +175,7 @@ impl RequestHandler for Inner {
 
     /// A gateway starts without keys, so it also lacks those whose ids an operator chose.
     fn is_worth_reading(&self, id: &str) -> bool {
-        crate::cluster::is_valid_key_id(id)
+        is_valid_key_id(id)
     }
 
     fn note_entry(&self, entry: &RegistryEntry, as_of: Instant) {

@@ -214,6 +214,8 @@ mod tests {
             state,
             policy: None,
             user: None,
+            boundary: None,
+            expires_s: None,
         }
     }
 

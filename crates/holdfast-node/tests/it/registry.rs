@@ -95,19 +95,21 @@ pub fn config(data: PathBuf, identity: NodeIdentity) -> RuntimeConfig {
     }
 }
 
-/// Alone, one of three members cannot tell whether a key exists. But it knows which ids no cluster
-/// makes, and refuses them without a read.
+/// Alone, one of three members cannot tell whether a key exists. But it knows which ids no key
+/// can have, and refuses them without a read.
 #[tokio::test]
 async fn impossible_key_ids_are_refused_without_a_read() {
     let scratch = TestDirectory::new();
     let node = first_of(&scratch, 3).await;
-    assert_eq!(node.client().access_key("AKIAIOSFODNN7EXAMPLE").await, Ok(None));
+    assert_eq!(node.client().access_key("no/such/id").await, Ok(None));
     assert_eq!(node.client().access_key(&"x".repeat(10_000)).await, Ok(None));
     let root = node.client().access_key("ROOT").await.expect("known").expect("there");
     assert_eq!(root.secret, "secret");
-    let unknown = tokio::time::timeout(Duration::from_secs(30), node.client().access_key(&key_id(7))).await;
-    let unknown = unknown.expect("answered");
-    assert!(matches!(unknown, Err(ReadFault::Unavailable { .. })), "{unknown:?}");
+    for id in [key_id(7).as_str(), "ann@example.org"] {
+        let unknown = tokio::time::timeout(Duration::from_secs(30), node.client().access_key(id)).await;
+        let unknown = unknown.expect("answered");
+        assert!(matches!(unknown, Err(ReadFault::Unavailable { .. })), "{unknown:?}");
+    }
     node.stop().await.expect("stops");
 }
 
@@ -184,6 +186,8 @@ pub fn key(number: u128) -> AccessKey {
         state: KeyState::Enabled,
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     }
 }
 

@@ -76,7 +76,7 @@ impl Backend {
         };
         !caller.principal.is_empty()
             && (caller.policies.as_ref()).is_none_or(|texts| texts.iter().any(could_allow))
-            && caller.session_policy.as_ref().is_none_or(could_allow)
+            && caller.limiting_policies().all(could_allow)
     }
 
     fn bucket_could_allow(&self, caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> bool {

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::types::bucket::{AccessKey, KeyState};
+use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::is_valid_key_id;
 use holdfast_node::cluster::secrets::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::encoding::url::Parameters;
 use holdfast_s3::error::{ErrorCode, S3Error};
@@ -73,8 +72,8 @@ impl Authenticator {
             return Ok(Box::pin(self.sharer(signature, source)).await?.ok_or_else(ended)?);
         }
         let key = self.backend.client.access_key(&signature.key_id).await?;
-        // Disabled, deleted and unknown keys get one error, so nobody learns which ids existed.
-        let key = key.filter(|key| key.state == KeyState::Enabled).ok_or_else(|| {
+        // Disabled, expired, deleted and unknown keys get one error, so nobody learns which ids existed.
+        let key = key.filter(|key| key.is_active(unix_ms() / 1000)).ok_or_else(|| {
             ErrorCode::InvalidAccessKeyId
                 .because("The AWS Access Key Id you provided does not exist in our records.")
                 .with("AWSAccessKeyId", &signature.key_id)
@@ -89,7 +88,7 @@ impl Authenticator {
     }
 
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
-    /// disabled or deleted.
+    /// disabled, expired or deleted.
     pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> Result<Option<Caller>, ReadFault> {
         if let Some(token) = subject.strip_prefix(sts::rights::SUBJECT_PREFIX) {
             return self.resume_temporary(token, source).await;
@@ -100,7 +99,7 @@ impl Authenticator {
             id => id,
         };
         let key = self.backend.client.access_key(id).await?;
-        let key = key.filter(|key| key.state == KeyState::Enabled);
+        let key = key.filter(|key| key.is_active(unix_ms() / 1000));
         Ok(key.map(|key| self.key_holder(key, source)))
     }
 
@@ -200,7 +199,7 @@ impl Caller {
 
     /// Whether it has a policy or a user. Such a client may learn nothing about the cluster.
     pub const fn is_limited(&self) -> bool {
-        self.policies.is_some() || self.session_policy.is_some() || self.user.is_some()
+        self.has_policy() || self.user.is_some()
     }
 
     /// Refuses a client that may not operate the cluster.

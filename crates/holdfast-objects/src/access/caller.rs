@@ -41,6 +41,8 @@ pub struct Caller {
     pub policies: Option<Vec<Arc<str>>>,
     /// The policy of a temporary key, which must allow every request, too.
     pub session_policy: Option<Arc<str>>,
+    /// The boundary of its access key, which must allow every request as well.
+    pub boundary: Option<Arc<str>>,
     pub temporary: Option<Arc<TemporaryKey>>,
     /// When its temporary key was issued, in Unix seconds. Policies read it as `aws:TokenIssueTime`.
     pub token_issued_s: Option<u64>,
@@ -274,9 +276,19 @@ impl Caller {
             manages_keys: is_root,
             user: key.user.clone(),
             policies: key.policy.clone().map(|policy| vec![policy]),
+            boundary: key.boundary.clone(),
             source,
             ..Self::default()
         }
+    }
+
+    pub const fn has_policy(&self) -> bool {
+        self.policies.is_some() || self.session_policy.is_some() || self.boundary.is_some()
+    }
+
+    /// The policies that grant nothing themselves, and of which each must allow a request.
+    pub(crate) fn limiting_policies(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.session_policy.iter().chain(&self.boundary)
     }
 
     pub fn request<'a>(&'a self, wanted: WantedAction<'a>, resource: &'a str) -> PolicyRequest<'a> {

@@ -282,8 +282,8 @@ impl Backend {
         } else {
             Permission::Unstated
         };
-        let (mut by_bucket, mut by_session) = (Permission::Unstated, Permission::Allowed);
-        if of_bucket.is_some() || caller.policies.is_some() || caller.session_policy.is_some() {
+        let (mut by_bucket, mut by_limits) = (Permission::Unstated, Permission::Allowed);
+        if of_bucket.is_some() || caller.has_policy() {
             let resource = wanted.resource(name);
             let request = PolicyRequest {
                 cluster_id: self.cluster_id(),
@@ -298,7 +298,12 @@ impl Backend {
             for text in caller.policies.iter().flatten() {
                 by_caller = by_caller.max(ask(text)?);
             }
-            by_session = caller.session_policy.as_ref().map_or(Ok(by_session), ask)?;
+            for text in caller.limiting_policies() {
+                let permission = ask(text)?;
+                if permission != Permission::Allowed && by_limits != Permission::Denied {
+                    by_limits = permission;
+                }
+            }
 
             if let Some((policy, bucket)) = of_bucket.zip(bucket) {
                 let as_role = |role: &Arc<str>| {
@@ -323,7 +328,7 @@ impl Backend {
         let is_of_other_owner = is_guest
             || (by_caller == Permission::Unstated
                 && bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some()));
-        Ok(match (by_caller, by_session, by_bucket) {
+        Ok(match (by_caller, by_limits, by_bucket) {
             (Permission::Denied, ..) | (_, Permission::Denied, _) | (.., Permission::Denied) => Ruling::Denied,
             (_, Permission::Unstated, _) => Ruling::OutOfScope,
             (Permission::Unstated, ..) if caller.user.is_some() => Ruling::OutOfScope,
@@ -344,8 +349,7 @@ impl Backend {
                 .get(text, PolicyHolder::AccessKey)
                 .is_ok_and(|policy| policy.opens_bucket(&request))
         };
-        caller.policies.as_ref().is_none_or(|texts| texts.iter().any(opens))
-            && caller.session_policy.as_ref().is_none_or(opens)
+        caller.policies.as_ref().is_none_or(|texts| texts.iter().any(opens)) && caller.limiting_policies().all(opens)
     }
 
     /// All buckets, or those of the client's user. Without `ListAllMyBuckets`, only those of them that

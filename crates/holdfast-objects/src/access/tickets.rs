@@ -24,7 +24,8 @@ impl Authenticator {
             Some(name) => client.replaced_ms(&name).await?,
             None => None,
         };
-        if replaced_ms.is_none() && client.setting(TOKEN_KEY).await?.is_none() {
+        // Without a stamp, the end of an id such as `ann@example.org` would be taken for one.
+        if replaced_ms.is_none() && !subject.contains('@') && client.setting(TOKEN_KEY).await?.is_none() {
             return Ok(subject.to_owned());
         }
         let stamped = format!("{} {subject}", replaced_ms.unwrap_or(0));

@@ -63,7 +63,7 @@ impl Backend {
 
     fn judges_new_objects(&self, caller: &Caller, bucket: &Bucket) -> bool {
         let judges = |text, holder| (self.policies.get(text, holder)).is_ok_and(|policy| policy.judges_new_objects());
-        let mut of_caller = caller.policies.iter().flatten().chain(&caller.session_policy);
+        let mut of_caller = caller.policies.iter().flatten().chain(caller.limiting_policies());
         of_caller.any(|text| judges(text, PolicyHolder::AccessKey))
             || (bucket.access.policy.as_ref()).is_some_and(|text| judges(text, PolicyHolder::Bucket(&bucket.name)))
     }

@@ -166,7 +166,7 @@ fn check_settings(
     }
 }
 
-fn require_versions_level(backend: &Backend) -> BackendResult<()> {
+pub(crate) fn require_versions_level(backend: &Backend) -> BackendResult<()> {
     let older = backend.server.members_without_versions();
     if older.is_empty() {
         return Ok(());

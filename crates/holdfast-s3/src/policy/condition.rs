@@ -203,6 +203,11 @@ impl Condition {
         !self.is_negated && !self.if_missing && !admits_anonymous && self.tests.iter().all(is_narrow)
     }
 
+    /// Whether only requests without a signature pass.
+    pub(super) fn excludes_keys(&self) -> bool {
+        self.key.fact == Fact::PrincipalType && self.names_anonymous && !self.is_negated && self.tests.len() == 1
+    }
+
     pub(super) fn networks(&self) -> impl Iterator<Item = IpNet> {
         self.tests.iter().filter_map(|test| match test {
             Test::Within(network) => Some(*network),

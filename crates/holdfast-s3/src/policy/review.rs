@@ -157,7 +157,7 @@ impl Findings {
         if statement.principals.listed.contains(&Principal::Account) {
             self.warn("an Allow for an account grants nothing; name the users, keys or roles");
         }
-        if statement.lets_every_key_write() {
+        if statement.lets_every_key_write() && !statement.conditions.iter().any(Condition::excludes_keys) {
             self.warn("every access key of the cluster may write, delete or change things here, whatever its team");
         }
     }

@@ -91,6 +91,8 @@ pub(super) fn access_key(cx: &mut TaskContext<'_>, row_key: &str) -> (WrittenObj
         state: *cx.rng.pick(&[KeyState::Enabled, KeyState::Disabled, KeyState::Deleted]),
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     }))
 }
 

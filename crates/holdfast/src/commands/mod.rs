@@ -9,6 +9,7 @@ pub mod arguments;
 pub mod buckets;
 pub mod cluster;
 pub mod connection;
+pub mod import;
 mod local_node;
 pub mod moment;
 pub mod node;

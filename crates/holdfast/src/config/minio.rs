@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use holdfast_core::types::bucket::is_plain_key_id;
 use holdfast_node::cluster::RootKey;
-use holdfast_node::cluster::is_valid_key_id;
 
 use crate::config::resolve::SECRET_BYTES_MIN;
 use crate::config::{NodeSettings, resolve};
@@ -36,7 +36,7 @@ pub fn apply(
     let secret = take("MINIO_ROOT_PASSWORD")
         .or_else(|| take("MINIO_SECRET_KEY"))
         .unwrap_or_default();
-    if !is_valid_key_id(&id) || secret.len() < PASSWORD_BYTES_MIN || secret.contains(char::is_whitespace) {
+    if !is_plain_key_id(&id) || secret.len() < PASSWORD_BYTES_MIN || secret.contains(char::is_whitespace) {
         warnings.push(format!(
             "MinIO's variables are ignored: MINIO_ROOT_USER needs 3 to 128 letters, digits, `-`, `_` and `.`, and \
              MINIO_ROOT_PASSWORD at least {PASSWORD_BYTES_MIN} characters and no spaces"

@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_api::http::{TlsFiles, TrustedProxies};
-use holdfast_core::types::bucket::{AccessKey, KeyState};
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_plain_key_id};
 use holdfast_node::cluster::RootKey;
-use holdfast_node::cluster::is_valid_key_id;
+
 use holdfast_node::runtime::{GcSettings, RepairIntervals};
 use holdfast_s3::configuration::lifecycle::DAY_MS;
 use holdfast_s3::model::names::check_bucket_name;
@@ -154,7 +154,7 @@ fn tls(settings: &NodeSettings) -> Result<Option<TlsFiles>, Failure> {
 fn key_pair(which: &str, id: &Option<String>, key: &Option<String>) -> Result<Option<(String, String)>, Failure> {
     match (id.clone(), secret(&format!("{which}_secret_key"), key.clone())?) {
         (None, None) => Ok(None),
-        (Some(id), Some(secret)) if is_valid_key_id(&id) => Ok(Some((id, secret))),
+        (Some(id), Some(secret)) if is_plain_key_id(&id) => Ok(Some((id, secret))),
         (Some(id), Some(_)) => Err(Failure::usage(
             format!("`{id}` is not a valid access key id"),
             "use 3 to 128 letters, digits, `-`, `_` and `.`",
@@ -187,6 +187,8 @@ fn first_key(settings: &NodeSettings) -> Result<Option<AccessKey>, Failure> {
         state: KeyState::Enabled,
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     }))
 }
 

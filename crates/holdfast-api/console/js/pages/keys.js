@@ -67,13 +67,14 @@ export async function show(main, { session, signal }) {
       h("button", { type: "button", class: "plain", "aria-label": `${isOn ? "Turn off" : "Turn on"} ${label}`, on: { click: () => (isOn ? change(key, "disable", "enable") : change(key, "enable", "disable")) } }, isOn ? "Turn off" : "Turn on"),
       h("button", { type: "button", class: "plain", "aria-label": `Delete ${label}`, on: { click: remove } }, "Delete"),
     ];
-    const word = key.policy ? "limited" : key.user ? "own buckets" : "all";
+    const word = key.policy || key.boundary ? "limited" : key.user ? "own buckets" : "all";
     const edit = () => put(asked, rightsSheet(key, () => {
       made.querySelector(".rights")?.remove();
       load();
     }));
     const limits = key.created ? h("button", { type: "button", "aria-label": `Rights of ${label}: ${word}`, on: { click: edit } }, word) : word;
-    return [h("code", {}, key.access_key_id), key.name || "–", key.user ?? "–", limits, state(isOn ? "good" : "away", isOn ? "on" : "off"), when(key.created), acts || h("span", { class: "dim" }, "always on")];
+    const condition = Date.parse(key.expires) <= Date.now() ? state("away", "expired") : state(isOn ? "good" : "away", isOn ? "on" : "off");
+    return [h("code", {}, key.access_key_id), key.name || "–", key.user ?? "–", limits, condition, when(key.created), acts || h("span", { class: "dim" }, "always on")];
   }
   await load();
   if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),

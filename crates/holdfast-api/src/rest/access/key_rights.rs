@@ -63,14 +63,19 @@ const fn right(name: RightName) -> KeyRight {
 }
 
 pub(crate) fn until_s(text: &str) -> ApiResult<u64> {
+    future_s("until", text)
+}
+
+/// The time in a field of a request, in Unix seconds.
+pub(crate) fn future_s(field: &str, text: &str) -> ApiResult<u64> {
     match parse_iso_date(text) {
         Some(until_s) if until_s > unix_ms() / 1_000 => Ok(until_s),
         Some(_) => Err(Problem::bad_request(
-            "`until` is in the past",
+            format!("`{field}` is in the past"),
             "choose a later time, or disable the key to end it now",
         )),
         None => Err(Problem::bad_request(
-            "`until` is not a time in the form of RFC 3339",
+            format!("`{field}` is not a time in the form of RFC 3339"),
             "write it like 2040-01-31T12:00:00Z",
         )),
     }

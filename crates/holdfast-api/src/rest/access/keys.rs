@@ -1,5 +1,7 @@
 //! Access keys. The secret is returned once, when a key is created.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -10,13 +12,14 @@ use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings};
-use holdfast_objects::admin::keys::{edit_key, new_secret};
+use holdfast_objects::admin::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
+use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::key_rights::policy_of;
+use super::key_rights::{future_s, policy_of};
 use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
@@ -53,45 +56,45 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 
 /// Create an access key
 ///
-/// Only this response contains the secret. Needs the admin token or the root key.
+/// Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs the admin
+/// token or the root key.
 #[utoipa::path(
     post, path = "/v1/keys", operation_id = "create_key", tag = "keys",
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
-    responses((status = 201, description = "The access key and its secret", body = KeyCreated), BadRequest, WriteFaults)
+    responses(
+        (status = 201, description = "The access key and its secret", body = KeyCreated),
+        BadRequest, AnyConflict, WriteFaults,
+    )
 )]
 pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
     caller.require_key_manager()?;
-    let NewKey {
-        name,
-        user,
-        policy,
-        rights,
-        buckets,
-        prefix,
-        until,
-    } = document(body).await?;
-    if name.chars().count() > 256 || name.chars().any(char::is_control) {
-        return Err(Problem::bad_request(
-            "the name of a key must have at most 256 characters and no control characters",
-            "choose another name",
-        ));
-    }
-    let rights = KeyRights {
-        policy,
-        rights,
-        buckets,
-        prefix,
-        until,
-    };
-    if let Some(user) = &user {
+    let new: NewKey = document(body).await?;
+    let has_chosen_id = new.access_key_id.is_some();
+    let mut key = key_of(new, &app.backend)?;
+    if let Some(user) = &key.user {
         check_user(&app.backend.client, user).await?;
     }
-    let key = AccessKey {
-        policy: policy_of(rights, &app.backend)?,
-        user: user.map(Into::into),
-        ..new_key(name)
-    };
-    let key = app.backend.client.create_access_key_once(key).await?;
+    let id = &key.id;
+    if has_chosen_id && (key.user.as_deref() == Some(id) || is_user_name(&app.backend, id).await?) {
+        let message = format!("{id} is the name of a user, and policies name users and keys alike");
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "key_exists",
+            message,
+            "choose another id",
+        ));
+    }
+    if !has_chosen_id && !key.needs_versions_level() {
+        key = app.backend.client.create_access_key_once(key).await?;
+    } else if !create_key(&app.backend, &key).await? {
+        let message = format!("the cluster has or had an access key with the id {id}");
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "key_exists",
+            message,
+            "choose another id",
+        ));
+    }
     let response = SortedJson(KeyCreated {
         status: Success::Success,
         key: key_json(&key, key_warnings(&app.backend, &key).await),
@@ -181,7 +184,7 @@ pub(crate) async fn remove_user(state: App, caller: By, id: Path<AccessKeyPath>)
 
 /// Replace the policy of an access key
 ///
-/// Once answered, the policy holds on every node and gateway.
+/// The key loses its boundary and its expiry. Once answered, the policy holds on every node and gateway.
 #[utoipa::path(
     put, path = "/v1/keys/{id}/policy", operation_id = "replace_key_policy", tag = "keys", params(AccessKeyPath),
     request_body(content = KeyRights, example = json!({"rights": ["read"], "buckets": ["photos"]})),
@@ -204,12 +207,12 @@ pub(crate) async fn replace_policy(
             "send one of them, or use DELETE to give the key all rights",
         ));
     }
-    change(state, caller, id, |key| key.policy.clone_from(&policy)).await
+    change(state, caller, id, |key| replace_rights(key, policy.clone())).await
 }
 
 /// Remove the policy of an access key
 ///
-/// The key may then do everything in every bucket whose policy does not deny it.
+/// The key also loses its boundary and its expiry. It may then do everything in every bucket whose policy does not deny it.
 #[utoipa::path(
     delete, path = "/v1/keys/{id}/policy", operation_id = "remove_key_policy", tag = "keys", params(AccessKeyPath),
     responses(
@@ -222,7 +225,7 @@ pub(crate) async fn remove_policy(
     caller: By,
     id: Path<AccessKeyPath>,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, |key| key.policy = None).await
+    change(state, caller, id, |key| replace_rights(key, None)).await
 }
 
 async fn change(
@@ -268,20 +271,54 @@ fn key_json(key: &AccessKey, warnings: Vec<String>) -> Key {
         // The root key was created with the cluster, and that time is not stored.
         created: (key.created_ms != 0).then(|| time(key.created_ms)),
         policy: key.policy.as_deref().map(str::to_owned),
+        boundary: key.boundary.as_deref().map(str::to_owned),
+        expires: key.expires_s.map(|expires_s| time(expires_s.saturating_mul(1_000))),
         warnings,
     }
 }
 
-fn new_key(name: String) -> AccessKey {
-    AccessKey {
-        id: key_id(random_u128()),
-        secret: new_secret(),
-        name,
-        created_ms: unix_ms(),
-        state: KeyState::Enabled,
-        policy: None,
-        user: None,
+/// Checks all that does not depend on other keys.
+fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
+    if new.name.chars().count() > 256 || new.name.chars().any(char::is_control) {
+        return Err(Problem::bad_request(
+            "the name of a key must have at most 256 characters and no control characters",
+            "choose another name",
+        ));
     }
+    let id = new.access_key_id.unwrap_or_else(|| key_id(random_u128()));
+    let secret = new.secret_access_key.unwrap_or_else(new_secret);
+    check_chosen_key(&id, &secret).map_err(|why| Problem::bad_request(why, "choose another, or omit it"))?;
+    let rights = KeyRights {
+        policy: new.policy,
+        rights: new.rights,
+        buckets: new.buckets,
+        prefix: new.prefix,
+        until: new.until,
+    };
+    let boundary = KeyRights {
+        policy: new.boundary,
+        ..KeyRights::default()
+    };
+    Ok(AccessKey {
+        id,
+        secret,
+        name: new.name,
+        created_ms: unix_ms(),
+        state: if new.disabled {
+            KeyState::Disabled
+        } else {
+            KeyState::Enabled
+        },
+        policy: policy_of(rights, backend)?,
+        user: new.user.map(Into::into),
+        boundary: policy_of(boundary, backend)?,
+        expires_s: new.expires.map(|text| future_s("expires", &text)).transpose()?,
+    })
+}
+
+/// Replaces all that limits a key, apart from its user.
+fn replace_rights(key: &mut AccessKey, policy: Option<Arc<str>>) {
+    (key.policy, key.boundary, key.expires_s) = (policy, None, None);
 }
 
 #[cfg(test)]
@@ -302,6 +339,8 @@ mod tests {
             state: KeyState::Enabled,
             policy: None,
             user: None,
+            boundary: None,
+            expires_s: None,
         };
         let shown = |key: &AccessKey| serde_json::to_value(key_json(key, Vec::new())).unwrap();
         assert_eq!(shown(&key).get("created"), None);

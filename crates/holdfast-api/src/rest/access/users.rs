@@ -98,8 +98,7 @@ pub(crate) async fn read(
     Path(UserInPath { name }): Path<UserInPath>,
 ) -> ApiResult<SortedJson<UserList>> {
     // The figures cover all the user's buckets, which a policy may hide from this key.
-    let has_policy = caller.policies.is_some() || caller.session_policy.is_some();
-    if has_policy || caller.user.as_deref() != Some(name.as_str()) {
+    if caller.has_policy() || caller.user.as_deref() != Some(name.as_str()) {
         caller.require_operator()?;
     }
     Ok(user_list(&app.backend, only(&app.backend, &name).await?).await?)

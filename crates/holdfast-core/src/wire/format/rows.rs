@@ -87,6 +87,14 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     writer.u8(SIDE_VERSION);
     match entry {
         RegistryEntry::Bucket(bucket) => write_bucket_entry(&mut writer, bucket),
+        RegistryEntry::Key(key) if key.needs_versions_level() => {
+            writer.u8(9);
+            write_access_key(&mut writer, key);
+            key.policy.write(&mut writer);
+            key.user.write(&mut writer);
+            key.boundary.write(&mut writer);
+            key.expires_s.write(&mut writer);
+        }
         RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
             writer.u8(6);
             write_access_key(&mut writer, key);
@@ -144,6 +152,16 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
             RegistryEntry::Key(AccessKey {
                 policy: Field::read(&mut reader)?,
                 user: Some(Field::read(&mut reader)?),
+                ..key
+            })
+        }
+        9 => {
+            let key = read_access_key(&mut reader)?;
+            RegistryEntry::Key(AccessKey {
+                policy: Field::read(&mut reader)?,
+                user: Field::read(&mut reader)?,
+                boundary: Field::read(&mut reader)?,
+                expires_s: Field::read(&mut reader)?,
                 ..key
             })
         }
@@ -530,5 +548,7 @@ fn read_access_key(from: &mut Decoder<'_>) -> Result<AccessKey, DecodeError> {
         },
         policy: None,
         user: None,
+        boundary: None,
+        expires_s: None,
     })
 }

@@ -1,26 +1,16 @@
 //! Access keys as front ends need them (rules B3, B4).
 //!
 //! A request names an access key before anything is known about the client, so an unknown id must be
-//! cheap. Ids of a form that no cluster makes are refused without a read. Reads of other unknown ids
-//! are queued ([`super::lookups`]).
+//! cheap. Ids that no key can have are refused without a read. So are ids of a form that only operators
+//! choose, while a member's registry is under its lease. Reads of other unknown ids are queued ([`super::lookups`]).
 
 use holdfast_core::registry::{RegistryEntry, access_key_row_key};
-use holdfast_core::types::bucket::{AccessKey, KeyState};
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
 use holdfast_core::wire::request::{ReadFault, WriteError};
 
 use crate::clock::unix_ms;
 use crate::cluster::secrets::ROOT_KEY_SETTING;
 use crate::cluster::{CachedEntry, ClusterClient};
-
-/// Whether an access key may have this id. Operators choose some ids, and a signature separates
-/// the id from other fields with slashes.
-#[must_use]
-pub fn is_valid_key_id(id: &str) -> bool {
-    (3..=128).contains(&id.len())
-        && id
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-}
 
 impl ClusterClient {
     /// The access key with this id, even if it is disabled.
@@ -35,7 +25,8 @@ impl ClusterClient {
             CachedEntry::Known(known) if is_leased => Some(known),
             CachedEntry::Known(known) => self.leased_row(&row_key, known).await?,
             CachedEntry::Expired => lookups.known(&row_key, read()).await?,
-            CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) => {
+            // A key with a chosen id is created by `change_access_key`, so every holder of a lease has it.
+            CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) || (!is_leased && is_valid_key_id(id)) => {
                 lookups.unknown(&row_key, read()).await?
             }
             CachedEntry::Unknown => None,
@@ -65,6 +56,8 @@ impl ClusterClient {
             state: KeyState::Enabled,
             policy: None,
             user: None,
+            boundary: None,
+            expires_s: None,
         })
     }
 
@@ -180,6 +173,8 @@ mod tests {
             state: KeyState::Enabled,
             policy: None,
             user: None,
+            boundary: None,
+            expires_s: None,
         };
         let gateway = Arc::new(Gateway {
             key: key.clone(),

@@ -18,7 +18,7 @@ const OUTDATED: WriteFault = WriteFault::Unmet(Unmet::OtherObject);
 impl RunningNode {
     pub(super) async fn check_locks(&self, row: &EntryRow) -> Result<(), WriteFault> {
         let is_allowed = match &row.entry {
-            RegistryEntry::Bucket(new) if new.needs_versions_level() && !self.members_without_versions().is_empty() => {
+            new if new.needs_versions_level() && !self.members_without_versions().is_empty() => {
                 return Err(WriteFault::NeedsUpgrade);
             }
             RegistryEntry::Bucket(new) => self.keeps_lock(new).await,

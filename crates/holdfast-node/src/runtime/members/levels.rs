@@ -9,7 +9,6 @@
 //! first use of versions must wait for that one.
 
 use holdfast_core::layout::MemberRole;
-use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
@@ -39,7 +38,7 @@ pub(in crate::runtime) fn is_row_of_versions(space: Space, key: &[u8], value: &[
         Space::Hints => decode_hint(value).is_ok_and(|hint| !hint.record.version().is_null()),
         // The value is tested first, because nearly every body fails that test by its first byte.
         Space::Bodies => {
-            matches!(decode_entry(value), Ok(RegistryEntry::Bucket(bucket)) if bucket.needs_versions_level())
+            decode_entry(value).is_ok_and(|entry| entry.needs_versions_level())
                 && Place::parse(key).is_some_and(|(place, _)| place.bucket == SYSTEM_BUCKET)
         }
         _ => false,

@@ -153,6 +153,7 @@ impl Authenticator {
                 },
                 roles: held,
                 policies: Some(policies),
+                boundary: caller.boundary,
                 source: caller.source,
                 ..Caller::default()
             };

@@ -1,15 +1,19 @@
 //! `key`: creates, lists, disables and deletes access keys. The root key cannot be disabled.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
-use holdfast_client::types::access::{KeyCreated, KeyRights, KeyUser, NewKey};
+use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
 use crate::commands::arguments::user_name;
 use crate::commands::connection::RestArgs;
 use crate::failure::{Changes, Failure};
+use crate::secret_file;
 use crate::terminal::print::{Printer, escape_control, print_warnings, short_date, table};
 
 /// Manage access keys
@@ -19,9 +23,15 @@ pub enum KeyCommand {
     ///
     /// Without --user, --rights or --policy, the key has all rights in all buckets.
     Create {
-        /// Name of the key, for people. Default: that of its user
-        #[arg(required_unless_present = "user")]
+        /// Name of the key, for people. Default: that of its user, or its id
+        #[arg(required_unless_present_any = ["user", "id"])]
         name: Option<String>,
+        /// The key gets this id, so that clients of another store can keep theirs
+        #[arg(long)]
+        id: Option<String>,
+        /// The key gets the secret in this file, which is not printed
+        #[arg(long = "secret-file", value_name = "FILE")]
+        secret_file: Option<PathBuf>,
         /// The key belongs to this user, who owns the buckets that it creates and sees no others
         #[arg(long, value_parser = user_name)]
         user: Option<String>,
@@ -82,19 +92,36 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     match command {
         KeyCommand::Create {
             name,
+            id,
+            secret_file,
             user,
             limits,
             rest,
         } => {
-            let name = name.or_else(|| user.clone()).unwrap_or_default();
-            let created = create(&rest.client()?, name, user, limits.rights()?).await?;
+            let new = NewKey {
+                name: name.or_else(|| user.clone()).or_else(|| id.clone()).unwrap_or_default(),
+                user,
+                access_key_id: id,
+                secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
+                ..NewKey::default()
+            };
+            let created = create(&rest.client()?, new, limits.rights()?).await?;
             print_warnings(&created.key.warnings);
-            let lines = format!(
-                "export AWS_ACCESS_KEY_ID={}\nexport AWS_SECRET_ACCESS_KEY={}",
-                escape_control(&created.key.access_key_id),
-                escape_control(&created.secret_access_key)
+            let mut lines = format!(
+                "export AWS_ACCESS_KEY_ID={}",
+                escape_control(&created.key.access_key_id)
             );
-            out.lines(lines, || created.into_json())?;
+            if secret_file.is_none() {
+                lines += "\nexport AWS_SECRET_ACCESS_KEY=";
+                lines += &escape_control(&created.secret_access_key);
+            }
+            out.lines(lines, || {
+                let mut answer = created.into_json();
+                if let Some(fields) = answer.as_object_mut().filter(|_| secret_file.is_some()) {
+                    fields.remove("secret_access_key");
+                }
+                answer
+            })?;
         }
         KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
         KeyCommand::User(args) => set_user(&args, &mut out).await?,
@@ -112,11 +139,12 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                     .as_deref()
                     .map_or_else(|| "at founding".to_owned(), short_date);
                 let unlimited = key.user.as_ref().map_or("all", |_| "own buckets");
-                let rights = key.policy.as_ref().map_or(unlimited, |_| "limited").to_owned();
+                let rights = key.policy.as_ref().or(key.boundary.as_ref());
+                let rights = rights.map_or(unlimited, |_| "limited").to_owned();
                 rows.add([
                     key.access_key_id.clone(),
                     key.name.clone(),
-                    key.state.to_string(),
+                    state_of(&key),
                     created,
                     rights,
                     key.user.clone().unwrap_or_default(),
@@ -142,12 +170,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn create(
-    rest: &RestClient,
-    name: String,
-    user: Option<String>,
-    limits: Option<KeyRights>,
-) -> Result<RestAnswer<KeyCreated>, Failure> {
+async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Result<RestAnswer<KeyCreated>, Failure> {
     let is_limited = limits.is_some();
     let KeyRights {
         policy,
@@ -157,29 +180,45 @@ async fn create(
         until,
     } = limits.unwrap_or_default();
     let new = NewKey {
-        name,
-        user,
         policy,
         rights,
         buckets,
         prefix,
         until,
+        ..new
     };
     let created = rest.create_key(&new).await?;
+    let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
+    let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
+        || differs(&new.secret_access_key, &created.secret_access_key);
     // An earlier release may ignore the limits. The secret of such a key must not be handed out.
-    if (is_limited && created.key.policy.is_none()) || created.key.user != new.user {
+    if (is_limited && created.key.policy.is_none()) || created.key.user != new.user || ignores_choice {
         let id = &created.key.access_key_id;
         let changes = match rest.delete_key(id).await {
             Ok(_) => Changes::None,
             Err(_) => Changes::Partial(format!("the key {id} was created with all rights; delete it")),
         };
         return Err(Failure::new(
-            "the server runs a release that cannot limit keys",
+            if ignores_choice {
+                "the server runs a release that takes no chosen id or secret"
+            } else {
+                "the server runs a release that cannot limit keys"
+            },
             "upgrade all nodes and gateways, and try again",
         )
         .changes(changes));
     }
     Ok(created)
+}
+
+/// The state of a key, with its expiry.
+fn state_of(key: &Key) -> String {
+    let has_passed = |time: &str| time.parse::<Timestamp>().is_ok_and(|time| time <= Timestamp::now());
+    match key.expires.as_deref() {
+        None => key.state.to_string(),
+        Some(time) if has_passed(time) => format!("expired {}", short_date(time)),
+        Some(time) => format!("{}, expires {}", key.state, short_date(time)),
+    }
 }
 
 async fn set_user(args: &KeyUserArgs, out: &mut Printer) -> Result<(), Failure> {

@@ -127,11 +127,21 @@ pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure>
     print_warnings(&key.warnings);
     let policy = key.policy.as_deref();
     let whose = key.user.as_ref().map(|user| format!(" of {user}")).unwrap_or_default();
-    out.lines(
-        policy.map_or_else(
-            || format!("{id} has no policy: it has all rights in all buckets{whose}"),
-            policy_file::indented,
-        ),
-        || json!({ "access_key_id": id, "policy": policy }),
-    )
+    let mut text = policy.map_or_else(
+        || format!("{id} has no policy: it has all rights in all buckets{whose}"),
+        policy_file::indented,
+    );
+    let mut fields = json!({ "access_key_id": id, "policy": policy });
+    if let Some(boundary) = &key.boundary {
+        text = format!(
+            "{text}\nIts boundary must allow each request, too:\n{}",
+            policy_file::indented(boundary)
+        );
+        fields["boundary"] = boundary.as_str().into();
+    }
+    if let Some(expires) = &key.expires {
+        text = format!("{text}\nThe key expires at {expires}");
+        fields["expires"] = expires.as_str().into();
+    }
+    out.lines(text, || fields)
 }

@@ -1,0 +1,78 @@
+//! Which of MinIO's actions decide the requests that each of Holdfast's actions decides.
+//!
+//! The table follows the handlers of MinIO 2025-01-20. For example, MinIO reads a version with `s3:GetObject`.
+
+/// One of Holdfast's actions, and MinIO's actions of which any one allows its requests.
+pub(super) struct ActionPair {
+    pub ours: &'static str,
+    pub theirs: Vec<&'static str>,
+}
+
+/// Words with a space between. `A=B` is our action A that MinIO decides by B, `A=B,C` by B or C, and `A=` one for which
+/// MinIO has no action on objects.
+const ON_OBJECTS: &str = "\
+    AbortMultipartUpload BypassGovernanceRetention DeleteObject DeleteObjectTagging DeleteObjectVersion=DeleteObject \
+    DeleteObjectVersionTagging=DeleteObjectTagging GetObject GetObjectAcl= GetObjectLegalHold GetObjectRetention \
+    GetObjectTagging GetObjectVersion=GetObject GetObjectVersionAcl= GetObjectVersionTagging=GetObjectTagging \
+    ListMultipartUploadParts PutObject PutObjectAcl= PutObjectLegalHold PutObjectRetention PutObjectTagging \
+    PutObjectVersionAcl= PutObjectVersionTagging=PutObjectTagging";
+
+/// MinIO decides ACLs and websites by the actions for the bucket's policy. Our other settings that open a bucket go
+/// with those.
+const ON_BUCKETS: &str = "\
+    CreateBucket DeleteBucket DeleteBucketPolicy DeleteBucketWebsite=PutBucketPolicy GetBucketAcl=GetBucketPolicy \
+    GetBucketCORS=GetBucketCors GetBucketLocation GetBucketNotification GetBucketObjectLockConfiguration \
+    GetBucketOwnershipControls=GetBucketPolicy GetBucketPolicy GetBucketPolicyStatus \
+    GetBucketPublicAccessBlock=GetBucketPolicy GetBucketTagging GetBucketVersioning GetBucketWebsite=GetBucketPolicy \
+    GetEncryptionConfiguration GetLifecycleConfiguration GetReplicationConfiguration ListAllMyBuckets ListBucket \
+    ListBucketMultipartUploads ListBucketVersions=ListBucketVersions,ListBucket PutBucketAcl=PutBucketPolicy \
+    PutBucketCORS=PutBucketCors PutBucketNotification PutBucketObjectLockConfiguration \
+    PutBucketOwnershipControls=PutBucketPolicy PutBucketPolicy PutBucketPublicAccessBlock=PutBucketPolicy \
+    PutBucketTagging PutBucketVersioning PutBucketWebsite=PutBucketPolicy PutEncryptionConfiguration \
+    PutLifecycleConfiguration PutReplicationConfiguration";
+
+pub(super) fn on_objects() -> impl Iterator<Item = ActionPair> {
+    ON_OBJECTS.split_ascii_whitespace().map(pair)
+}
+
+pub(super) fn on_buckets() -> impl Iterator<Item = ActionPair> {
+    ON_BUCKETS.split_ascii_whitespace().map(pair)
+}
+
+fn pair(word: &'static str) -> ActionPair {
+    let (ours, theirs) = word.split_once('=').unwrap_or((word, word));
+    let theirs = theirs.split(',').filter(|name| !name.is_empty()).collect();
+    ActionPair { ours, theirs }
+}
+
+/// Whether an entry of `Action` covers an action in MinIO. There, `s3:GetObjectVersion` implies `s3:GetObject`.
+pub(super) fn covers(entry: &str, action: &str) -> bool {
+    matches(entry, &format!("s3:{action}")) || (entry == "s3:GetObjectVersion" && action == "GetObject")
+}
+
+/// Whether an entry of `Action` means anything here.
+pub(super) fn has_counterpart(entry: &str) -> bool {
+    let is_covered = |pair: ActionPair| covers(entry, pair.ours) || pair.theirs.iter().any(|name| covers(entry, name));
+    // `s3:GetObject` decides requests for attributes, and MinIO demands it for them as well.
+    on_objects().chain(on_buckets()).any(is_covered) || entry.ends_with("Attributes")
+}
+
+/// Matches a text against a pattern with `*` and `?`.
+pub(super) fn matches(pattern: &str, text: &str) -> bool {
+    let text: Vec<char> = text.chars().collect();
+    // Whether the pattern so far matches the text's first characters, for each number of them.
+    let mut fits = vec![false; text.len() + 1];
+    fits[0] = true;
+    for wanted in pattern.chars() {
+        if wanted == '*' {
+            let first = fits.iter().position(|fit| *fit).unwrap_or(fits.len());
+            fits[first..].fill(true);
+        } else {
+            for at in (0..text.len()).rev() {
+                fits[at + 1] = fits[at] && (wanted == '?' || wanted == text[at]);
+            }
+            fits[0] = false;
+        }
+    }
+    fits[text.len()]
+}

@@ -1,0 +1,115 @@
+//! Imports MinIO's users, service accounts, groups and policies as access keys with the same ids and secrets.
+//!
+//! **Invariant**: rights never grow (rule M10), and a key that the cluster has or had is never changed.
+//!
+//! **Weak**: Holdfast has no groups, so each key gets a copy of its groups' policies. The export does not show whether
+//! MinIO leaves its decisions to an authorization plugin.
+
+mod accounts;
+mod actions;
+mod conditions;
+mod export;
+mod policy;
+mod statement;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::path::Path;
+
+use futures_util::{StreamExt, stream};
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::access::NewKey;
+use holdfast_node::escape::escape_control;
+use jiff::Timestamp;
+
+use crate::failure::{Changes, Failure};
+use accounts::KeyPlan;
+use export::IamExport;
+pub use policy::narrow_bucket_policy;
+
+/// Keys that are created at a time. Each creation waits for all nodes, and for seconds if one is down.
+const CREATIONS_MAX: usize = 8;
+
+/// An export of MinIO, and the keys that it becomes.
+pub struct KeyImport {
+    export: IamExport,
+    plan: KeyPlan,
+}
+
+/// What an import of keys did.
+#[derive(Default, Debug)]
+pub struct KeysCreated {
+    pub created: usize,
+    /// The ids that a key, a deleted key or a user has already.
+    pub taken: Vec<String>,
+}
+
+impl KeyImport {
+    /// Reads the zip file of `mc admin cluster iam export`.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let export = IamExport::read(path)?;
+        let plan = KeyPlan::of(&export, None, Timestamp::now());
+        Ok(Self { export, plan })
+    }
+
+    /// Names the key with which the remote is read. If that is MinIO's root, the root's service accounts are enabled.
+    pub fn with_source_key(self, id: &str) -> Self {
+        let plan = KeyPlan::of(&self.export, Some(id), Timestamp::now());
+        Self { plan, ..self }
+    }
+
+    pub fn summary(&self) -> String {
+        let counted = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        format!(
+            "{} ({} disabled), from {}, {} and {}",
+            counted(self.plan.keys.len(), "access key"),
+            self.plan.keys.iter().filter(|key| key.disabled).count(),
+            counted(self.export.users.len(), "user"),
+            counted(self.export.service_accounts.len(), "service account"),
+            counted(self.export.groups.len(), "group"),
+        )
+    }
+
+    /// All that is left out or narrowed, one line each.
+    pub fn notes(&self) -> Vec<String> {
+        let notes = self.plan.notes.iter();
+        notes.map(|note| escape_control(note).into_owned()).collect()
+    }
+
+    /// Creates the keys whose ids are free. It can be repeated.
+    pub async fn apply(&self, rest: &RestClient) -> Result<KeysCreated, Failure> {
+        let creations = stream::iter(&self.plan.keys).map(|key| async move { (key, rest.create_key(key).await) });
+        let mut creations = creations.buffered(CREATIONS_MAX);
+        let mut done = KeysCreated::default();
+        while let Some((NewKey { access_key_id, .. }, answer)) = creations.next().await {
+            let id = access_key_id.clone().unwrap_or_default();
+            match answer {
+                Ok(_) => done.created += 1,
+                Err(error) if error.has_code("key_exists") => done.taken.push(id),
+                Err(error) => {
+                    let mut failure = Failure::from(error);
+                    failure.what = format!("the key {id} cannot be created: {}", failure.what);
+                    let changes = "some keys may have been created; it is safe to run the command again";
+                    return Err(failure.changes(Changes::Partial(changes.to_owned())));
+                }
+            }
+        }
+        Ok(done)
+    }
+}
+
+impl fmt::Display for KeysCreated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plural = if self.created == 1 { "" } else { "s" };
+        write!(f, "created {} access key{plural}", self.created)?;
+        if !self.taken.is_empty() {
+            write!(
+                f,
+                "; left alone, because their ids are taken: {}",
+                self.taken.join(", ")
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! Builds the policy of a key or a bucket from MinIO's policies.
+//!
+//! **Invariant**: rights never grow (rule M10). An `Allow` that cannot be expressed is dropped, and such a `Deny` is
+//! widened or takes every `Allow` with it. A note says so.
+
+use std::collections::BTreeSet;
+
+use holdfast_node::escape::escape_control;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use serde_json::{Value, json};
+
+use super::actions::has_counterpart;
+use super::conditions::{entries, texts};
+use super::statement::{SourceStatement, Statement, Subject, policy_text};
+
+/// The actions by which MinIO decides whether a bucket is in a client's list of buckets.
+const SHOWING_ACTIONS: [&str; 4] = ["*", "ListAllMyBuckets", "ListBucket", "GetBucketLocation"];
+/// What `mc anonymous` allows beyond reading.
+const WRITING_ACTIONS: [&str; 3] = ["*", "PutObject", "DeleteObject"];
+
+/// Collects the statements of all policies that apply to one key.
+pub(super) struct KeyPolicy<'a> {
+    user: &'a str,
+    statements: Vec<Statement>,
+    /// Why the key must not be enabled without a look at its policy.
+    flaw: Option<String>,
+}
+
+impl<'a> KeyPolicy<'a> {
+    pub const fn of_user(user: &'a str) -> Self {
+        Self {
+            user,
+            statements: Vec::new(),
+            flaw: None,
+        }
+    }
+
+    /// Adds a policy, which notes call `label`.
+    pub fn add(&mut self, label: &str, policy: &Value, notes: &mut BTreeSet<String>) {
+        let mut dropped = BTreeSet::new();
+        for json in entries(&policy["Statement"]) {
+            let subject = Subject::User(self.user);
+            let source = SourceStatement { json, subject };
+            if !source.denies() {
+                dropped.extend(
+                    texts(&json["Action"])
+                        .into_iter()
+                        .filter(|entry| !has_counterpart(entry)),
+                );
+            }
+            let translated = source.translate().unwrap_or_else(|what| {
+                if source.denies() {
+                    self.flaw = Some(format!("{label} has a Deny with {what}, which is widened here"));
+                    return source.widened();
+                }
+                notes.insert(format!("{label} loses an Allow with {what}"));
+                Vec::new()
+            });
+            translated.into_iter().for_each(|statement| self.merge(statement));
+        }
+        if !dropped.is_empty() {
+            let names = Vec::from_iter(dropped).join(", ");
+            notes.insert(format!("{label} loses actions that only MinIO has: {names}"));
+        }
+    }
+
+    /// Statements that differ only in their resources become one, because the length of a policy is limited.
+    fn merge(&mut self, new: Statement) {
+        let is_alike = |old: &&mut Statement| {
+            (old.denies, &old.actions, &old.conditions) == (new.denies, &new.actions, &new.conditions)
+                && !old.excepts
+                && !new.excepts
+        };
+        match self.statements.iter_mut().find(is_alike) {
+            Some(old) => old.resources.extend(new.resources),
+            None => self.statements.push(new),
+        }
+    }
+
+    /// The text of the policy, and the reason to disable its key.
+    pub fn finish(mut self) -> (String, Option<String>) {
+        let nothing = policy_text([Statement::everywhere(true, "*").to_json()]);
+        let mut allowed = self
+            .statements
+            .iter()
+            .filter(|it| !it.denies)
+            .flat_map(|it| &it.actions)
+            .peekable();
+        if allowed.peek().is_none() {
+            return (nothing, self.flaw);
+        }
+        // Without this, Holdfast would list all buckets that the policy names.
+        if !allowed.any(|action| SHOWING_ACTIONS.contains(action)) {
+            self.statements.push(Statement::everywhere(true, "ListAllMyBuckets"));
+        }
+        let text = policy_text(self.statements.iter().map(Statement::to_json));
+        match AccessPolicy::parse(&text, PolicyHolder::AccessKey) {
+            Ok(_) => (text, self.flaw),
+            Err(error) => {
+                let why = format!(
+                    "it gets no rights, because its joined policy is refused ({})",
+                    error.message
+                );
+                (nothing, Some(why))
+            }
+        }
+    }
+}
+
+/// The policy that an imported bucket gets.
+#[derive(Debug, Default)]
+pub struct NarrowedPolicy {
+    /// `None`: nothing is left of it.
+    pub policy: Option<String>,
+    /// What is dropped or narrowed, one line each.
+    pub notes: Vec<String>,
+    /// A `Deny` cannot be expressed. `policy` then lacks that statement and every `Allow`.
+    pub inexpressible_deny: bool,
+}
+
+/// MinIO applies a bucket's policy only to unsigned requests, whereas `"*"` includes every key here. So each `Allow`
+/// is limited to unsigned requests. A `Deny` still binds everybody, as it does in AWS.
+pub fn narrow_bucket_policy(json: &str) -> NarrowedPolicy {
+    let mut narrowed = NarrowedPolicy::default();
+    let (mut kept, mut notes) = (Vec::new(), BTreeSet::new());
+    let policy: Value = serde_json::from_str(json.trim_start_matches('\u{FEFF}')).unwrap_or_default();
+    if !policy.is_object() {
+        narrowed.inexpressible_deny = true;
+        notes.insert("the policy is not a JSON object".to_owned());
+    }
+    for json in entries(&policy["Statement"]) {
+        let subject = Subject::Bucket;
+        let source = SourceStatement { json, subject };
+        let principal = &json["Principal"];
+        let translated = if !json["NotPrincipal"].is_null() {
+            Err("NotPrincipal".to_owned())
+        } else if principal == "*" || texts(&principal["AWS"]).iter().any(|name| name == "*") {
+            source.translate()
+        } else {
+            notes.insert("statements for named principals are dropped; MinIO ignores them".to_owned());
+            continue;
+        };
+        match translated {
+            Ok(statements) => kept.extend(statements),
+            Err(what) if source.denies() => {
+                narrowed.inexpressible_deny = true;
+                notes.insert(format!("a Deny with {what} cannot be expressed, so no Allow is kept"));
+            }
+            Err(what) => {
+                notes.insert(format!("an Allow with {what} is dropped"));
+            }
+        }
+    }
+    kept.retain(|statement| statement.denies || !narrowed.inexpressible_deny);
+    notes.extend(kept.iter().map(|statement| effect_note(statement).to_owned()));
+    narrowed.policy = (!kept.is_empty()).then(|| policy_text(kept.iter().map(for_bucket)));
+    narrowed.notes = notes.iter().map(|note| escape_control(note).into_owned()).collect();
+    narrowed
+}
+
+fn effect_note(statement: &Statement) -> &'static str {
+    if statement.denies {
+        "a Deny for \"*\" binds all keys here; MinIO applies it only to unsigned requests"
+    } else if statement.actions.iter().any(|action| WRITING_ACTIONS.contains(action)) {
+        "unsigned writes are refused until you run `holdfast bucket set BUCKET --unsigned-writes on`"
+    } else {
+        "an Allow for \"*\" is narrowed to unsigned requests, and covers older versions only if it names their actions"
+    }
+}
+
+fn for_bucket(statement: &Statement) -> Value {
+    let mut json = statement.to_json();
+    json["Principal"] = json!("*");
+    if !statement.denies {
+        json["Condition"]["StringEquals"]["aws:PrincipalType"] = json!("Anonymous");
+    }
+    json
+}
