@@ -26,7 +26,7 @@ pub enum HttpError {
 }
 
 /// `ca` is the only authority to trust, in PEM.
-pub(crate) fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpError> {
+pub fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpError> {
     let builder = Client::builder()
         .no_proxy()
         .redirect(Policy::none())

@@ -23,6 +23,7 @@ use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::share::{self, ShareArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::sync::{self, SyncArgs};
+use crate::commands::remotes::{self, RemoteCommand};
 use crate::commands::secrets::encryption_key::{self, EncryptionKeyCommand};
 use crate::commands::secrets::{self, SecretCommand};
 use crate::commands::versions::history::{self, HistoryArgs};
@@ -113,6 +114,9 @@ pub enum CliCommand {
     /// Manage the webhooks that receive the events of buckets
     #[command(subcommand)]
     Webhook(WebhookCommand),
+    /// Manage the addresses and keys of other S3 stores, for import, cp and sync
+    #[command(subcommand)]
+    Remote(RemoteCommand),
     /// Show or change a bucket: versions, lock, expiry, quota, encryption, policy, website
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -170,6 +174,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Oidc(command) => oidc::run(command, json).await,
         CliCommand::EncryptionKey(command) => encryption_key::run(command, json).await,
         CliCommand::Webhook(command) => webhook::run(command, json).await,
+        CliCommand::Remote(command) => remotes::run(command, json).await,
         CliCommand::Bucket(command) => buckets::run(command, json).await,
         CliCommand::Cluster(command) => cluster::run(command, json).await,
         CliCommand::Locate(args) => locate::run(args, json).await,

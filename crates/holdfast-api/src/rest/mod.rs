@@ -261,6 +261,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("users"), _) => "users",
         (Some("secrets"), _) => "secrets",
         (Some("webhooks"), _) => "webhooks",
+        (Some("remotes"), _) => "remotes",
         (Some("encryption-keys"), _) => "encryption-keys",
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
@@ -297,6 +298,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
 fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
         .merge(version_resources())
+        .merge(remote_resources())
         .routes(routes!(openapi::document))
         .routes(routes!(buckets::list, buckets::create_named))
         .routes(routes!(buckets::info, buckets::create, buckets::delete))
@@ -398,6 +400,13 @@ fn version_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(objects::versions::restore))
         .routes(routes!(objects::versions::plan_rewind))
         .routes(routes!(objects::lock::read, objects::lock::change))
+}
+
+fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(buckets::remotes::list))
+        .routes(routes!(buckets::remotes::set, buckets::remotes::delete))
+        .routes(routes!(buckets::remotes::key))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

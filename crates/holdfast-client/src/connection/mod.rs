@@ -149,7 +149,7 @@ pub fn unverified_http(timeout: Duration) -> Result<Client, Error> {
         .map_err(|error| tls_failed(&error, "report this as a bug"))
 }
 
-fn tls_failed(error: &reqwest::Error, advice: &str) -> Error {
+pub(crate) fn tls_failed(error: &reqwest::Error, advice: &str) -> Error {
     Error::new(format!("cannot set up TLS: {}", error_chain(error)), advice)
 }
 

@@ -4,7 +4,7 @@ use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 
 use crate::error::{Changes, Error};
 use crate::s3::response::{element, elements, not_strict, unreadable};
-use crate::s3::{Method, S3Client, S3Request};
+use crate::s3::{Method, S3Client, S3Request, remote_errors};
 use crate::uri::HfUri;
 
 const MODE_HEADER: &str = "x-holdfast-mode";
@@ -88,7 +88,10 @@ impl S3Client {
         let text = self.send(S3Request::service(Method::Get)).await?.text().await;
         let text = text.map_err(|error| unreadable("the list of buckets", error))?;
         if !text.contains("<ListAllMyBucketsResult") {
-            return Err(unreadable("the list of buckets", "it is not an S3 document"));
+            return Err(match self.remote() {
+                Some(remote) => remote_errors::not_s3(remote),
+                None => unreadable("the list of buckets", "it is not an S3 document"),
+            });
         }
         let buckets = elements(&text, "Name").zip(elements(&text, "CreationDate"));
         Ok(buckets.map(|(name, created)| BucketEntry { name, created }).collect())
@@ -109,14 +112,17 @@ impl S3Client {
         if let Some(after) = after {
             call = call.query("continuation-token", after);
         }
-        let text = self
-            .send(call)
-            .await?
-            .text()
-            .await
-            .map_err(|error| unreadable("the listing", error))?;
-        let page = ListObjectsV2::parse_response(&text).map_err(|error| unreadable("the listing", error))?;
-        Ok(from_answer(page))
+        let refuse = |why: &dyn std::fmt::Display| self.blame(unreadable("the listing", why));
+        let text = self.send(call).await?.text().await;
+        let text = text.map_err(|error| refuse(&error.without_url()))?;
+        let page = from_answer(ListObjectsV2::parse_response(&text).map_err(|error| refuse(&error))?);
+        if after.is_some() && page.next.as_deref() == after {
+            return Err(refuse(&"its next page is the same page"));
+        }
+        if page.entries.iter().any(|entry| !entry.key.starts_with(&uri.key)) {
+            return Err(refuse(&"it has keys without the prefix"));
+        }
+        Ok(page)
     }
 
     /// Aborts all open uploads of a bucket, because a bucket with uploads cannot be deleted.

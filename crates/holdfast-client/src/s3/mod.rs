@@ -10,6 +10,8 @@
 
 mod buckets;
 mod objects;
+mod remote;
+mod remote_errors;
 pub(crate) mod response;
 
 use std::borrow::Cow;
@@ -28,11 +30,12 @@ use crate::connection::connect_error::ConnectError;
 use crate::connection::{Credentials, Endpoints};
 use crate::error::Error;
 use crate::random::random_bytes;
-use crate::s3::response::{from_response, is_retryable};
+use crate::s3::response::is_retryable;
 use crate::uri::HfUri;
 
 pub use buckets::{BucketEntry, ListPage, ObjectEntry};
 pub use objects::ObjectHead;
+pub use remote_errors::WRONG_REGION;
 pub use response::{S3_ENDPOINT_HEADER, is_bad_request};
 pub use rusty_s3::Method;
 
@@ -40,6 +43,8 @@ pub use rusty_s3::Method;
 const SIGNATURE_SECONDS: u64 = 900;
 /// The least number of attempts. With fewer endpoints than this, some are tried twice.
 const ATTEMPTS_MIN: usize = 3;
+/// Another store has one endpoint, and may throttle us. These attempts span three seconds.
+const REMOTE_ATTEMPTS: usize = 5;
 /// The first pause between attempts. It doubles each time.
 const BACKOFF: Duration = Duration::from_millis(200);
 
@@ -61,6 +66,8 @@ pub struct S3Client {
     credentials: Credentials,
     /// Headers for each request that replaces or deletes an object.
     conditions: Vec<(&'static str, String)>,
+    /// The name of the remote, if the endpoint is another store.
+    remote: Option<String>,
 }
 
 /// A request before it is signed.
@@ -127,6 +134,15 @@ impl<'a> S3Request<'a> {
         self
     }
 
+    /// The signature needs them in this order.
+    fn sorted_headers<'h>(&'h self, more: &'h [(String, String)]) -> Vec<(&'h str, &'h str)> {
+        let own = self.headers.iter().map(|(name, value)| (*name, value.as_str()));
+        let more = more.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let mut headers: Vec<_> = own.chain(more).collect();
+        headers.sort_unstable();
+        headers
+    }
+
     /// Whether this is a put, a copy, a deletion or the completion of an upload.
     fn changes_object(&self) -> bool {
         let names_upload = self.query.iter().any(|(name, _)| *name == "uploadId");
@@ -157,6 +173,7 @@ impl S3Client {
             current: AtomicUsize::new(0),
             credentials,
             conditions: Vec::new(),
+            remote: None,
         })
     }
 
@@ -167,28 +184,39 @@ impl S3Client {
     }
 
     /// Sends a request. It retries on the next endpoint after a connection error or a retryable status.
-    pub async fn send(&self, mut call: S3Request<'_>) -> Result<Response, Error> {
+    pub async fn send(&self, call: S3Request<'_>) -> Result<Response, Error> {
+        self.send_with(call, &[]).await
+    }
+
+    /// Like [`Self::send`], with further headers whose names are not fixed, such as user metadata.
+    pub(crate) async fn send_with(
+        &self,
+        mut call: S3Request<'_>,
+        more: &[(String, String)],
+    ) -> Result<Response, Error> {
         if call.writes() {
             call.headers.push(("amz-sdk-invocation-id", invocation_id()));
         }
         if call.changes_object() {
             call.headers.extend_from_slice(&self.conditions);
         }
-        call.headers.sort();
         call.query.sort();
-        let attempts = self.endpoints.len().max(ATTEMPTS_MIN);
+        let attempts = match self.remote {
+            Some(_) => REMOTE_ATTEMPTS,
+            None => self.endpoints.len().max(ATTEMPTS_MIN),
+        };
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
         // A node that says why it cannot serve explains more than a node that is down.
         let mut answered = None;
         for attempt in 1.. {
             let at = self.current.load(Ordering::Relaxed) % self.endpoints.len();
-            let outcome = self.send_once(&self.endpoints[at], &call).await;
+            let outcome = self.send_once(&self.endpoints[at], &call, more).await;
             let last = attempt >= attempts;
             match outcome {
                 Ok(response) if response.status().is_success() => return Ok(response),
                 Ok(response) if last || !is_retryable(&response) => {
-                    return Err(from_response(response, &call, may_have_happened).await);
+                    return Err(self.refusal(response, &call, may_have_happened).await);
                 }
                 Ok(response) => {
                     may_have_happened |= call.writes();
@@ -198,8 +226,8 @@ impl S3Client {
                     may_have_happened |= call.writes() && !error.is_unsent();
                     if last {
                         return Err(match answered {
-                            Some(response) => from_response(response, &call, may_have_happened).await,
-                            None => error.failure(&self.endpoints, may_have_happened),
+                            Some(response) => self.refusal(response, &call, may_have_happened).await,
+                            None => self.no_answer(&error, may_have_happened),
                         });
                     }
                 }
@@ -214,8 +242,13 @@ impl S3Client {
         unreachable!("the loop ends at its last attempt")
     }
 
-    async fn send_once(&self, endpoint: &Url, call: &S3Request<'_>) -> Result<Response, ConnectError> {
-        let url = self.sign(endpoint, call);
+    async fn send_once(
+        &self,
+        endpoint: &Url,
+        call: &S3Request<'_>,
+        more: &[(String, String)],
+    ) -> Result<Response, ConnectError> {
+        let url = self.sign(endpoint, call, more);
         let is_long = call.body.len() > PIECE_BYTES;
         let http = if is_long {
             &self.http_without_timeout
@@ -223,8 +256,8 @@ impl S3Client {
             &self.http
         };
         let mut request = http.request(method(call.method), url);
-        for (name, value) in &call.headers {
-            request = request.header(*name, value);
+        for (name, value) in call.sorted_headers(more) {
+            request = request.header(name, value);
         }
         if is_long {
             return body_upload::send(
@@ -244,7 +277,7 @@ impl S3Client {
         Ok(request.send().await?)
     }
 
-    fn sign(&self, endpoint: &Url, call: &S3Request<'_>) -> Url {
+    fn sign(&self, endpoint: &Url, call: &S3Request<'_>, more: &[(String, String)]) -> Url {
         rusty_s3::signing::sign(
             &Timestamp::now(),
             call.method,
@@ -255,7 +288,7 @@ impl S3Client {
             &self.credentials.region,
             SIGNATURE_SECONDS,
             call.query.iter().map(|(name, value)| (*name, value.as_ref())),
-            call.headers.iter().map(|(name, value)| (*name, value.as_str())),
+            call.sorted_headers(more).into_iter(),
         )
     }
 
@@ -330,7 +363,7 @@ mod tests {
     #[test]
     fn urls_carry_keys_unchanged() {
         let s3 = s3(&["http://127.0.0.1:9000"]);
-        let path = |call: S3Request<'_>| s3.sign(&s3.endpoints[0], &call).path().to_owned();
+        let path = |call: S3Request<'_>| s3.sign(&s3.endpoints[0], &call, &[]).path().to_owned();
         assert_eq!(path(S3Request::service(Method::Get)), "/");
         assert_eq!(path(S3Request::bucket(Method::Put, "photos")), "/photos");
         assert_eq!(
@@ -344,7 +377,7 @@ mod tests {
     fn headers_are_signed() {
         let s3 = s3(&["http://127.0.0.1:9000"]);
         let call = S3Request::object(Method::Put, "b", "k").header("x-amz-checksum-crc64nvme", "AAAAAAAAAAA=");
-        let url = s3.sign(&s3.endpoints[0], &call);
+        let url = s3.sign(&s3.endpoints[0], &call, &[]);
         assert!(
             url.query()
                 .expect("signed")

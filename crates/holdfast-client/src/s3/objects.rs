@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::checksum::{CRC_HEADER, crc_text};
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::response::{body_text, check_document, element, etag_of, policy_advice, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
@@ -19,9 +18,8 @@ pub struct ObjectHead {
 impl S3Client {
     /// Stores an object with one request, and returns its ETag.
     pub async fn put_object(&self, to: &HfUri, body: impl Into<Bytes>) -> Result<String, Error> {
-        let body = body.into();
-        let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header(CRC_HEADER, crc_text(&body));
-        Ok(etag_of(&self.send(call.body(body)).await?).unwrap_or_default())
+        let call = S3Request::object(Method::Put, &to.bucket, to.object()?);
+        Ok(etag_of(&self.send(self.with_checked_body(call, body.into())).await?).unwrap_or_default())
     }
 
     /// Reads a whole object into memory.
@@ -66,11 +64,9 @@ impl S3Client {
             format!("<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Quiet>true</Quiet>{objects}</Delete>");
         let call = S3Request::bucket(Method::Post, bucket)
             .query("delete", "")
-            .header("content-type", "application/xml")
-            .header(CRC_HEADER, crc_text(body.as_bytes()))
-            .body(body.into());
+            .header("content-type", "application/xml");
         let text = self
-            .send(call)
+            .send(self.with_checked_body(call, body.into()))
             .await?
             .text()
             .await
@@ -82,7 +78,7 @@ impl S3Client {
                 let part = |name| element(&error, name).unwrap_or_default();
                 let what = format!(
                     "{} cannot be deleted: {}: {}",
-                    HfUri::new(bucket, part("Key")),
+                    self.name_of(&HfUri::new(bucket, part("Key"))),
                     part("Code"),
                     part("Message")
                 );

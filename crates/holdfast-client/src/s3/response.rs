@@ -9,6 +9,7 @@ use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
+use crate::s3::remote_errors::{self, ErrorAnswer};
 use crate::shell_quote::quote;
 
 /// The REST port answers a request for S3 with this header, which has the URL of the S3 port.
@@ -29,14 +30,22 @@ pub fn is_retryable(response: &Response) -> bool {
 }
 
 /// Explains a response that is not a success.
-pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_happened: bool) -> Error {
+pub async fn from_response(
+    response: Response,
+    call: &S3Request<'_>,
+    may_have_happened: bool,
+    remote: Option<&str>,
+) -> Error {
     if let Some(endpoint) = header(&response, S3_ENDPOINT_HEADER) {
         return Error::usage(
             format!(
                 "{} is the port for REST and the console, not for S3",
                 response.url().authority()
             ),
-            format!("set --endpoint or HOLDFAST_ENDPOINT to {endpoint}"),
+            match remote {
+                Some(_) => format!("give the remote the URL {endpoint}"),
+                None => format!("set --endpoint or HOLDFAST_ENDPOINT to {endpoint}"),
+            },
         );
     }
     let wrong_clock = wrong_clock(&response);
@@ -45,10 +54,27 @@ pub async fn from_response(response: Response, call: &S3Request<'_>, may_have_ha
     let body = read_error_body(response).await;
     let code = element(&body, "Code").unwrap_or_else(|| status_code(status).to_owned());
     let message = element(&body, "Message").unwrap_or_default();
-    let failure = wrong_clock
-        .unwrap_or_else(|| failure_for(&code, &message, call))
-        .with_code(&code);
-    if is_deleted {
+    let code = remote.map_or(code.as_str(), |_| remote_errors::aws_code(&code, &body));
+    let explain = || match remote {
+        Some(remote) => {
+            let (reason, region) = (reason_suffix(&message), element(&body, "Region"));
+            let answer = ErrorAnswer {
+                status,
+                code,
+                reason: &reason,
+                region: region.as_deref(),
+                body: &body,
+            };
+            remote_errors::of_answer(remote, &answer, call)
+        }
+        None => failure_for(code, &message, call),
+    };
+    let failure = match wrong_clock {
+        // The code of a refusal for clock skew may be `AccessDenied`, which callers take for a missing right.
+        Some(failure) if remote.is_some() => failure.with_code("RequestTimeTooSkewed"),
+        wrong_clock => wrong_clock.unwrap_or_else(explain).with_code(code),
+    };
+    if is_deleted && remote.is_none() {
         let at = quote(&target_of(call));
         return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
     }

@@ -15,5 +15,6 @@ pub mod moment;
 pub mod node;
 pub mod objects;
 mod policy_file;
+pub mod remotes;
 pub mod secrets;
 pub mod versions;

@@ -5,6 +5,7 @@ pub(super) mod configuration;
 pub(super) mod expirations;
 pub(super) mod ownership;
 pub(super) mod policy;
+pub(super) mod remotes;
 pub(super) mod versioning;
 pub(super) mod webhooks;
 

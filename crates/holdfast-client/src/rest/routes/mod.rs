@@ -5,4 +5,5 @@ mod access;
 mod buckets;
 mod cluster;
 mod objects;
+mod remotes;
 pub(super) mod versions;

@@ -1,0 +1,119 @@
+//! Remotes: list, set and delete them, and give an operator's commands the key to one.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use holdfast_client::connection::DEFAULT_REGION;
+use holdfast_client::types::imports::{RemoteJson, RemoteKey, RemoteList, RemoteSummary};
+use holdfast_client::types::status::Success;
+use holdfast_objects::remotes::{self, Remote, RemoteAddress};
+use http::header::CACHE_CONTROL;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::http::document;
+use crate::json::SortedJson;
+use crate::problem::ApiResult;
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, NotThisNode, ReadFaults, WriteFaults};
+use crate::rest::{App, By};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct RemoteInPath {
+    /// 1 to 64 letters, digits or characters of `-_.`, beginning with a letter or digit
+    name: String,
+}
+
+type RemoteAnswer = ApiResult<SortedJson<RemoteList>>;
+
+fn remote_list(remotes: Vec<(String, RemoteAddress)>) -> SortedJson<RemoteList> {
+    let summaries = remotes.into_iter().map(|(name, address)| RemoteSummary {
+        name,
+        url: address.url,
+        region: address.region,
+        access_key_id: address.key_id,
+    });
+    SortedJson(RemoteList {
+        status: Success::Success,
+        remotes: summaries.collect(),
+    })
+}
+
+/// List the remotes
+#[utoipa::path(
+    get, path = "/v1/remotes", operation_id = "list_remotes", tag = "buckets",
+    responses((status = 200, description = "All remotes, without their secrets", body = RemoteList), ReadFaults)
+)]
+pub(crate) async fn list(State(app): App, caller: By) -> RemoteAnswer {
+    caller.require_operator()?;
+    Ok(remote_list(remotes::list(&app.backend.client).await?))
+}
+
+/// Add or replace a remote
+///
+/// The node does not try the key. Imports that use the remote go on with the new address and key.
+#[utoipa::path(
+    put, path = "/v1/remotes/{name}", operation_id = "set_remote", tag = "buckets", params(RemoteInPath),
+    request_body = RemoteJson,
+    responses(
+        (status = 200, description = "The remote", body = RemoteList),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn set(State(app): App, caller: By, Path(path): Path<RemoteInPath>, body: Body) -> RemoteAnswer {
+    caller.require_operator()?;
+    let given: RemoteJson = document(body).await?;
+    let remote = Remote {
+        address: RemoteAddress {
+            url: given.url,
+            region: given.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+            key_id: given.access_key_id,
+            ca: given.ca,
+        },
+        secret: given.secret_access_key,
+    };
+    let address = remotes::set(&app.backend, &path.name, remote).await?;
+    Ok(remote_list(vec![(path.name, address)]))
+}
+
+/// Delete a remote
+///
+/// A remote that an import uses cannot be deleted.
+#[utoipa::path(
+    delete, path = "/v1/remotes/{name}", operation_id = "delete_remote", tag = "buckets", params(RemoteInPath),
+    responses(
+        (status = 200, description = "An empty list", body = RemoteList),
+        BadRequest, NoSuchName, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn delete(State(app): App, caller: By, Path(path): Path<RemoteInPath>) -> RemoteAnswer {
+    caller.require_operator()?;
+    remotes::delete(&app.backend, &path.name).await?;
+    Ok(remote_list(Vec::new()))
+}
+
+/// Read a remote with its secret
+///
+/// The commands `import`, `cp` and `sync` need it, because they send their own requests to the remote.
+#[utoipa::path(
+    get, path = "/v1/remotes/{name}/key", operation_id = "remote_key", tag = "buckets", params(RemoteInPath),
+    responses(
+        (status = 200, description = "The remote", body = RemoteKey),
+        BadRequest, NoSuchName, NotThisNode, ReadFaults,
+    )
+)]
+pub(crate) async fn key(State(app): App, caller: By, Path(path): Path<RemoteInPath>) -> ApiResult<impl IntoResponse> {
+    caller.require_operator()?;
+    let Remote { address, secret } = remotes::get(&app.backend, &path.name).await?;
+    let answer = RemoteKey {
+        status: Success::Success,
+        remote: RemoteJson {
+            url: address.url,
+            region: Some(address.region),
+            access_key_id: address.key_id,
+            secret_access_key: secret,
+            ca: address.ca,
+        },
+    };
+    Ok(([(CACHE_CONTROL, "no-store")], SortedJson(answer)))
+}

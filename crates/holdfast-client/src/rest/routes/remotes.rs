@@ -1,0 +1,27 @@
+//! The routes for remotes, which are other S3 stores.
+
+use reqwest::Method;
+
+use crate::error::Error;
+use crate::rest::{Call, RestAnswer, RestClient};
+use crate::types::imports::{RemoteJson, RemoteKey, RemoteList};
+
+impl RestClient {
+    pub async fn remotes(&self) -> Result<RestAnswer<RemoteList>, Error> {
+        self.ask(Call::new(Method::GET, &["remotes"])).await
+    }
+
+    /// Adds or replaces a remote. The node does not try its key.
+    pub async fn set_remote(&self, name: &str, remote: &RemoteJson) -> Result<RestAnswer<RemoteList>, Error> {
+        self.ask(Call::new(Method::PUT, &["remotes", name]).json(remote)).await
+    }
+
+    pub async fn delete_remote(&self, name: &str) -> Result<RestAnswer<RemoteList>, Error> {
+        self.ask(Call::new(Method::DELETE, &["remotes", name])).await
+    }
+
+    /// A remote with its secret.
+    pub async fn remote_key(&self, name: &str) -> Result<RestAnswer<RemoteKey>, Error> {
+        self.ask(Call::new(Method::GET, &["remotes", name, "key"])).await
+    }
+}

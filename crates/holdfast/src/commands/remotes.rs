@@ -1,0 +1,173 @@
+//! `remote`: sets, lists and deletes other S3 stores, and opens them for other commands.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Subcommand;
+use holdfast_client::connection::{Credentials, DEFAULT_REGION, parse_endpoint};
+use holdfast_client::field;
+use holdfast_client::rest::RestClient;
+use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
+use holdfast_client::types::imports::RemoteJson;
+use holdfast_objects::http_client;
+use serde_json::{Value, json};
+
+use crate::commands::connection::RestArgs;
+use crate::commands::policy_file;
+use crate::failure::Failure;
+use crate::secret_file::read_argument;
+use crate::terminal::print::{Printer, print_warnings, table};
+
+/// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
+const BUCKETS_TRIED_MAX: usize = 5;
+
+#[derive(Subcommand, Debug)]
+pub enum RemoteCommand {
+    /// Try the key to another S3 store, and keep it under a name
+    Set {
+        /// Name of the remote, for `holdfast import NAME` and for NAME:BUCKET/KEY in `cp` and `sync`
+        name: String,
+        /// The store's S3 endpoint, for example https://minio.example.org:9000. The nodes must reach it, too
+        url: String,
+        /// Id of an access key of that store
+        #[arg(long, value_name = "ID")]
+        access_key: String,
+        /// File with the secret of that key
+        #[arg(long = "secret-key-file", value_name = "FILE", value_parser = read_argument)]
+        secret: String,
+        /// Region of that store
+        #[arg(long, value_name = "NAME", default_value = DEFAULT_REGION)]
+        region: String,
+        /// The authority of the store's certificate, in PEM. Without it, those of the system are trusted
+        #[arg(long, value_name = "FILE")]
+        ca: Option<PathBuf>,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// List all remotes, without their secrets
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Forget a remote and its key. Nothing changes in that store
+    Delete {
+        /// Name of the remote
+        name: String,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+}
+
+/// A remote, ready for requests.
+pub struct RemoteStore {
+    pub s3: Arc<S3Client>,
+    pub remote: RemoteJson,
+}
+
+/// Gets the key to a remote from the cluster. `rest` must sign as an operator.
+pub async fn open(rest: &RestClient, name: &str) -> Result<RemoteStore, Failure> {
+    RemoteStore::new(name, rest.remote_key(name).await?.into_typed().remote)
+}
+
+impl RemoteStore {
+    pub fn new(name: &str, remote: RemoteJson) -> Result<Self, Failure> {
+        let url = parse_endpoint(&remote.url)?;
+        if url.as_str().strip_suffix('/') != Some(&url.origin().ascii_serialization()) {
+            return Err(Failure::usage(
+                "the URL of a remote has no bucket, path, user or password",
+                format!("write {}", url.origin().ascii_serialization()),
+            ));
+        }
+        let mut credentials = Credentials::new(&remote.access_key_id, &remote.secret_access_key);
+        credentials.region = remote.region.clone().unwrap_or(credentials.region);
+        // The nodes use the same builder, so a certificate that this command accepts is good for them, too.
+        let builder = || {
+            http_client::builder(remote.ca.as_deref(), url.scheme() == "https").map_err(|error| {
+                Failure::usage(
+                    format!("the remote {name} is unusable: {error}"),
+                    "give --ca a file with the authority of the store's certificate, in PEM",
+                )
+            })
+        };
+        let s3 = S3Client::for_remote(name, url.clone(), credentials, [builder()?, builder()?])?;
+        Ok(Self {
+            s3: Arc::new(s3),
+            remote,
+        })
+    }
+
+    /// Fails if the store refuses the key. Returns a warning if the key may only not list the buckets.
+    async fn try_key(&self) -> Result<Option<String>, Failure> {
+        let buckets = match self.s3.list_buckets().await {
+            Err(error) if error.has_code("AccessDenied") => {
+                return Ok(Some(format!(
+                    "{error}; the key may not list the buckets, so `holdfast import` needs --bucket"
+                )));
+            }
+            listed => listed?,
+        };
+        // MinIO lists its buckets for a signature of any region.
+        let mut refusal = None;
+        for bucket in buckets.iter().take(BUCKETS_TRIED_MAX) {
+            let list = S3Request::bucket(Method::Get, &bucket.name).query("list-type", "2");
+            match self.s3.send(list.query("max-keys", "1")).await {
+                Err(error) if error.has_code(WRONG_REGION) => refusal = Some(error),
+                _ => return Ok(None),
+            }
+        }
+        refusal.map_or(Ok(None), |error| Err(error.into()))
+    }
+}
+
+/// Runs `remote …`.
+pub async fn run(command: RemoteCommand, json: bool) -> Result<(), Failure> {
+    let mut out = Printer::new(json);
+    match command {
+        RemoteCommand::Set {
+            name,
+            url,
+            access_key,
+            secret,
+            region,
+            ca,
+            rest,
+        } => {
+            let client = rest.client()?;
+            let remote = RemoteJson {
+                url: url.trim().to_owned(),
+                region: Some(region),
+                access_key_id: access_key.trim().to_owned(),
+                secret_access_key: secret,
+                ca: ca.as_deref().map(policy_file::text).transpose()?,
+            };
+            let store = RemoteStore::new(&name, remote)?;
+            print_warnings(store.try_key().await?.as_slice());
+            let answer = client.set_remote(&name, &store.remote).await?;
+            for remote in field!(answer.remotes).items() {
+                out.line(format!("{name} is {}", remote.url), || remote.json().clone())?;
+            }
+        }
+        RemoteCommand::List { rest } => {
+            let answer = rest.client()?.remotes().await?;
+            let mut rows = table(&["remote", "url", "region", "access key"]);
+            for remote in field!(answer.remotes).items() {
+                if json {
+                    out.line("", || remote.json().clone())?;
+                }
+                rows.add([&remote.name, &remote.url, &remote.region, &remote.access_key_id].map(String::clone));
+            }
+            if !json {
+                out.lines(rows, || Value::Null)?;
+            }
+        }
+        RemoteCommand::Delete { name, rest } => {
+            rest.client()?.delete_remote(&name).await?;
+            out.line(
+                format!("deleted {name}"),
+                || json!({ "name": name, "state": "deleted" }),
+            )?;
+        }
+    }
+    out.finish()
+}
