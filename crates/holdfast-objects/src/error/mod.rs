@@ -32,7 +32,7 @@ pub enum OperationError {
     #[error("the bucket {0} exists and is not strict, and its mode cannot change")]
     BucketNotStrict(String),
     /// The text names the members that run an older release, or may.
-    #[error("versioning needs the new release on every node, but {0}")]
+    #[error("this feature needs the new release on every node, but {0}")]
     OlderMembers(String),
     /// The name is that of a bucket of another owner.
     #[error("the name {0} is taken, and all users share the names of buckets")]

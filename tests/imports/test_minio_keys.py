@@ -1,0 +1,218 @@
+"""Rights never grow (rule M10): an imported key gets the answers that MinIO gave it, or a refusal that the preview named."""
+
+import json
+import subprocess
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import requests
+from botocore.exceptions import ClientError
+from fixtures.cluster import until
+
+BUCKETS = ["home", "plain", "secret", "versions"]
+SECRET = "a b c d+"
+
+
+def statement(effect, actions, *paths, **more):
+    element = "NotAction" if actions.startswith("not ") else "Action"
+    names = [f"s3:{name}" for name in actions.removeprefix("not ").split()]
+    return {"Effect": effect, element: names, "Resource": [f"arn:aws:s3:::{path}" for path in paths], **more}
+
+
+ALL = statement("Allow", "*", "*")
+TAGGED = {"StringEquals": {"s3:ExistingObjectTag/kind": "open"}}
+POLICIES = {
+    "homes": [
+        statement("Allow", "*", "home/${aws:username}/*"),
+        statement("Allow", "ListBucket", "home", Condition={"StringLike": {"s3:prefix": "${aws:username}/*"}}),
+    ],
+    "objects-only": [statement("Allow", "*", "plain/*", "versions/*")],
+    "no-secrets": [ALL, statement("Deny", "ListBucket GetObjectVersion", "secret/*")],
+    "no-removals": [ALL, statement("Deny", "DeleteObjectVersion", "*"), statement("Deny", "PutBucketPolicy GetBucketPolicy", "plain")],
+    "all-but-puts": [statement("Allow", "not PutObject", "p*", "*ions/*")],
+    "only-gets": [ALL, statement("Deny", "not GetObject", "*")],
+    "version-actions": [
+        statement("Allow", "GetObjectVersion DeleteObjectVersion ListBucketVersions GetObjectVersionTagging", "versions/*")
+    ],
+    "wildcards": [statement("Allow", "Get* List*", "plain", "plain/*", "home/*")],
+    "networks": [
+        statement("Allow", "GetObject", "plain/*", Condition={"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}}),
+        statement("Allow", "PutObject", "plain/*", Condition={"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}),
+        statement("Allow", "*", "home/*", Condition={"StringEquals": {"aws:username": "networks"}}),
+        statement("Deny", "DeleteObject", "*", Condition={"Bool": {"aws:SecureTransport": "false"}}),
+    ],
+    "allow-by-tag": [statement("Allow", "GetObject", "plain/*", Condition=TAGGED)],
+    "deny-by-tag": [ALL, statement("Deny", "GetObject", "secret/*", Condition=TAGGED)],
+}
+CANNED = ["readonly", "writeonly", "readwrite", "consoleAdmin", "diagnostics"]
+ANN = "ann@example.org"
+# The keys that lose a right, each with the line of the preview that says so.
+NARROWED = {
+    "allow-by-tag": "the policy allow-by-tag loses an Allow",
+    "deny-by-tag": "the key deny-by-tag is disabled",
+    "with:colon": "the key with:colon is left out",
+}
+
+
+def write_policy(work, name, statements):
+    (work / f"{name}.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": statements}))
+    return work / f"{name}.json"
+
+
+def add_identities(minio, work):
+    """Returns the ids of all keys. Each policy has a user of the same name."""
+    ids = []
+
+    def user(name, *policies):
+        ids.append(name)
+        minio.mc("admin", "user", "add", "old", name, SECRET)
+        if policies:
+            minio.mc("admin", "policy", "attach", "old", *policies, "--user", name)
+
+    def account(name, parent, *flags):
+        ids.append(name)
+        minio.mc("admin", "user", "svcacct", "add", "old", parent, "--access-key", name, "--secret-key", SECRET, *flags)
+
+    for name, statements in POLICIES.items():
+        minio.mc("admin", "policy", "create", "old", name, write_policy(work, name, statements))
+    for name in [*POLICIES, *CANNED]:
+        user(name, name)
+    user(ANN, "homes")
+    user("new")
+    for name in ("with:colon", "off", "former"):
+        user(name, "readonly")
+    for group, policy, member in [("staff", "wildcards", ANN), ("closed", "readwrite", "former")]:
+        minio.mc("admin", "group", "add", "old", group, member)
+        minio.mc("admin", "policy", "attach", "old", policy, "--group", group)
+    writer = write_policy(work, "writer", [statement("Allow", "PutObject GetObject", "home/${aws:username}/*", "secret/*")])
+    account("of-ann", ANN, "--expiry", (datetime.now(UTC) + timedelta(days=30)).date().isoformat())
+    account("limited-of-ann", ANN, "--policy", writer)
+    account("stopped-of-ann", ANN)
+    account("of-off", "off")
+    account("of-root", minio.access_key)
+    account("limited-of-root", minio.access_key, "--policy", writer)
+    minio.mc("admin", "user", "svcacct", "disable", "old", "stopped-of-ann")
+    minio.mc("admin", "user", "disable", "old", "off")
+    minio.mc("admin", "group", "disable", "old", "closed")
+    return ids
+
+
+def fill(root):
+    for bucket in BUCKETS:
+        root.create_bucket(Bucket=bucket)
+        if bucket == "versions":
+            root.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        for key in ("file", f"{ANN}/file"):
+            root.put_object(Bucket=bucket, Key=key, Body=b"x", Tagging="kind=open")
+
+
+def is_allowed(call, **arguments):
+    try:
+        answer = call(**arguments)
+    except ClientError as error:
+        status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+        assert status in (403, 404, 409), error
+        return status != 403
+    return not answer.get("Errors")
+
+
+def allowed_requests(s3, root):
+    """The names of the requests that a client is not refused. None of them changes the answer to a later one."""
+    version = root.put_object(Bucket="versions", Key="old", Body=b"x")["VersionId"]
+    old, plain, tags = {"Bucket": "versions", "Key": "old", "VersionId": version}, {"Bucket": "plain"}, {"TagSet": []}
+    calls = [
+        ("list_objects_v2", {"Bucket": "home", "Prefix": f"{ANN}/"}),
+        ("get_object", {"Bucket": "home", "Key": f"{ANN}/file"}),
+        ("put_object", {"Bucket": "home", "Key": f"{ANN}/new"}),
+        ("list_object_versions", {"Bucket": "versions"}),
+        *[(name, old) for name in ("get_object", "get_object_tagging", "delete_object")],
+        ("copy_object", {**plain, "Key": "copy", "CopySource": "secret/file"}),
+        ("put_object_tagging", {**plain, "Key": f"{ANN}/file", "Tagging": tags}),
+        ("create_multipart_upload", {**plain, "Key": "upload"}),
+        ("delete_objects", {**plain, "Delete": {"Objects": [{"Key": "copy"}]}}),
+        *[(f"get_bucket_{name}", plain) for name in ("location", "policy", "acl", "versioning", "tagging", "lifecycle_configuration")],
+        *[(name, plain) for name in ("head_bucket", "list_multipart_uploads", "delete_bucket", "delete_bucket_policy")],
+        ("create_bucket", {"Bucket": "private"}),
+        ("list_buckets", {}),
+    ]
+    for bucket in BUCKETS:
+        calls += [("list_objects_v2", {"Bucket": bucket}), ("get_object", {"Bucket": bucket, "Key": "file"})]
+        calls += [(name, {"Bucket": bucket, "Key": "new"}) for name in ("put_object", "delete_object")]
+    allowed = set()
+    for name, arguments in calls:
+        if is_allowed(getattr(s3, name), **arguments):
+            names = [str(arguments.get(field, "")) for field in ("Bucket", "Key", "Prefix")]
+            allowed.add(" ".join([name, *filter(None, names)]))
+    is_allowed(root.delete_bucket, Bucket="private")
+    return allowed
+
+
+def store_of(cluster, minio):
+    """Holdfast, with the same settings of clients as MinIO."""
+    key = {"access_key": cluster.environment["AWS_ACCESS_KEY_ID"], "secret_key": cluster.environment["AWS_SECRET_ACCESS_KEY"]}
+    return replace(minio, url=cluster.s3_endpoints[-1], **key)
+
+
+def import_keys(minio, holdfast, work):
+    minio.mc("admin", "cluster", "iam", "export", "old", cwd=work)
+    holdfast("remote", "set", "old", *minio.remote_arguments())
+    return holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
+
+
+@pytest.mark.soak
+def test_every_key_gets_the_answers_of_minio_or_a_named_refusal(minio, cluster, holdfast, work):
+    ids = add_identities(minio, work)
+    preview = import_keys(minio, holdfast, work)
+    assert f"created {len(ids) - 1} access keys" in preview
+    answers = []
+    for store in (minio, store_of(cluster, minio)):
+        root = store.s3()
+        fill(root)
+        answers.append({key: allowed_requests(store.s3(key, SECRET), root) for key in ids})
+    there, here = answers
+    assert {key for key in ids if not there[key]} == {"new", "diagnostics", "off", "of-off", "former", "stopped-of-ann"}
+    assert {key: here[key] - there[key] for key in ids if here[key] - there[key]} == {}
+    lost = {key: there[key] - here[key] for key in ids if there[key] - here[key]}
+    assert lost.keys() == NARROWED.keys(), lost
+    assert all(line in preview for line in NARROWED.values())
+
+
+@pytest.mark.soak
+def test_a_repeated_import_revives_no_key(minio, holdfast, work):
+    for name in ("deleted", "disabled"):
+        minio.mc("admin", "user", "add", "old", name, SECRET)
+    import_keys(minio, holdfast, work)
+    holdfast("key", "delete", "deleted")
+    holdfast("key", "disable", "disabled")
+    keys = holdfast("key", "list").stdout
+    again = holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
+    assert "created 0 access keys" in again and "deleted, disabled" in again
+    assert holdfast("key", "list").stdout == keys
+
+
+@pytest.mark.soak
+def test_a_public_bucket_gives_keys_no_rights(minio, cluster, holdfast, work):
+    minio.s3().create_bucket(Bucket="open")
+    minio.s3().put_object(Bucket="open", Key="file", Body=b"x")
+    minio.mc("anonymous", "set", "public", "old/open")
+    minio.mc("admin", "user", "add", "old", "reader", SECRET)
+    minio.mc("admin", "policy", "attach", "old", "readonly", "--user", "reader")
+    assert "--unsigned-writes on" in import_keys(minio, holdfast, work)
+    here = store_of(cluster, minio)
+    until(lambda: requests.get(f"{here.url}/open/file").content == b"x")
+    assert requests.put(f"{here.url}/open/new", data=b"x").status_code == 403
+    for store in (minio, here):
+        reader = store.s3("reader", SECRET)
+        assert is_allowed(reader.get_object, Bucket="open", Key="file")
+        assert not is_allowed(reader.put_object, Bucket="open", Key="new")
+        assert not is_allowed(reader.list_objects_v2, Bucket="open")
+
+
+@pytest.mark.soak
+def test_mc_finds_the_cluster_ready(minio, cluster, work):
+    here = store_of(cluster, minio)
+    alias = here.url.replace("://", f"://{here.access_key}:{here.secret_key}@")
+    command = [minio.programs / "mc", "--config-dir", work / "mc", "ready", "new"]
+    done = subprocess.run(command, env={"MC_HOST_new": alias, "HOME": str(work)}, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0 and "is ready" in done.stdout, done
