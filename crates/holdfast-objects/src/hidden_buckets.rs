@@ -4,3 +4,9 @@
 pub const SIDE_BUCKET: &str = "_beside";
 /// Holds the events that wait for their webhooks.
 pub const QUEUE_BUCKET: &str = "_events";
+/// Holds the progress of imports.
+pub const IMPORT_BUCKET: &str = "_imports";
+
+pub fn is_hidden(bucket: &str) -> bool {
+    matches!(bucket, SIDE_BUCKET | QUEUE_BUCKET | IMPORT_BUCKET)
+}

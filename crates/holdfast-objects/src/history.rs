@@ -18,7 +18,7 @@ use http::StatusCode;
 use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
-use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
+use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery};
 use crate::version_names::own_name;
 
 /// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
@@ -329,7 +329,7 @@ impl<'a> VersionHistory<'a> {
             after,
             count_max,
         };
-        Ok(page_of_versions(&self.backend.client, &self.bucket, query).await?)
+        self.backend.list_versions(&self.bucket, query).await
     }
 
     fn entry(&self, listed: &ListedVersion<'_>) -> HistoryEntry {

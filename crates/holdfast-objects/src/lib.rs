@@ -38,6 +38,9 @@ pub mod configurations;
 pub mod records;
 pub mod remotes;
 
+// Layer: buckets that are filled from another store.
+pub mod imports;
+
 // Layer: who sends a request, and whether it may.
 pub mod access;
 

@@ -8,6 +8,7 @@ use holdfast_core::types::ids::{ActorId, Dot, ObjectKey, Tick, UploadId, Version
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::content::ContentView;
+use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{Get, List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo, WantedBodies};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
@@ -150,8 +151,12 @@ impl VersionPage {
 
     /// The key and the whole record of each version, with the siblings that it does not show.
     pub(crate) fn records(&self) -> impl Iterator<Item = (&str, Record)> {
+        self.encoded().map(|(key, record)| (key, record.decode()))
+    }
+
+    pub(crate) fn encoded(&self) -> impl Iterator<Item = (&str, &EncodedRecord)> {
         self.entries.iter().filter_map(|entry| match entry {
-            PageEntry::Object { key, record } => Some((key.as_str(), record.decode())),
+            PageEntry::Object { key, record } => Some((key.as_str(), record)),
             PageEntry::CommonPrefix(_) => None,
         })
     }
@@ -171,6 +176,16 @@ pub async fn page_of_versions(
     bucket: &Bucket,
     query: VersionQuery<'_>,
 ) -> Result<VersionPage, ReadFault> {
+    versions_listed_by(client, bucket, query, |list| client.list(list)).await
+}
+
+/// Like [`page_of_versions`], with `send` in place of the cluster's own listing.
+pub(crate) async fn versions_listed_by<E: From<ReadFault>, F: Future<Output = Result<ListOutcome, E>>>(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+    send: impl FnOnce(List) -> F,
+) -> Result<VersionPage, E> {
     if query.count_max == 0 {
         return Ok(VersionPage::default());
     }
@@ -188,7 +203,7 @@ pub async fn page_of_versions(
             Listed::Objects
         },
     };
-    let page = client.list(list).await?;
+    let page = send(list).await?;
     let next = page.next.map(|next| VersionPosition {
         below: match page.entries.last() {
             Some(PageEntry::Object { key, record }) if *key == next => record.rank(),

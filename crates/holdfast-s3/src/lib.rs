@@ -43,5 +43,6 @@ pub mod operation;
 pub mod sts;
 
 // Layer: answers.
+pub mod remote;
 pub mod response;
 pub mod website;

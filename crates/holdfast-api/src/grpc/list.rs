@@ -110,7 +110,7 @@ impl ListPager {
             what: Listed::Objects,
             count_max,
         };
-        let page = self.backend.list(page).await?;
+        let page = self.backend.list(&self.bucket, page).await?;
         let has_versions = self.bucket.settings.versioning.has_versions();
         let mut response = v1::ListObjectsResponse {
             next: page.next,

@@ -6,8 +6,7 @@ use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
 use holdfast_objects::access::{OpenObject, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
-use holdfast_objects::error::OperationError;
-use holdfast_objects::listing::{VersionPosition, VersionQuery, page_of_versions};
+use holdfast_objects::listing::{VersionPosition, VersionQuery};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::model::multipart::UploadName;
@@ -42,7 +41,7 @@ impl Call {
             after: query.page.after.clone(),
             count_max: query.page.count_max,
         };
-        let found = self.app.backend.list(list).await?;
+        let found = self.app.backend.list(bucket, list).await?;
         let mut page = ListingPage {
             entries: Vec::with_capacity(found.entries.len()),
             prefixes: Vec::new(),
@@ -76,8 +75,7 @@ impl Call {
             after: backend.version_position(bucket, &asked.after, marker).await?,
             count_max: asked.count_max,
         };
-        let found = page_of_versions(&backend.client, bucket, wanted).await;
-        let found = found.map_err(OperationError::Read)?;
+        let found = backend.list_versions(bucket, wanted).await?;
         let entries = found.versions().map(|listed| ObjectSummary {
             version: Some(VersionSummary {
                 name: listed.version_name(),

@@ -34,9 +34,10 @@ impl Call {
     pub(super) async fn read_object(&self, options: ReadOptions) -> S3Result<Response<Body>> {
         let opened = self.open(self.wanted()).await?;
         let object = self.object(&opened);
-        let found = object
-            .get(wanted(options.with_body || options.part_number.is_some()))
-            .await?;
+        let found = match options.part_number {
+            Some(_) => object.get_with_parts().await?,
+            None => object.get(wanted(options.with_body)).await?,
+        };
         let found = object
             .unlock_if(found, options.with_body || options.with_checksum)
             .await?;
@@ -110,7 +111,11 @@ impl Call {
     pub(super) async fn object_attributes(&self, query: AttributesQuery) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let (object, with_parts) = (self.object(&opened), query.wants("ObjectParts"));
-        let found = object.unlock(object.get(wanted(with_parts)).await?).await?;
+        let found = match with_parts {
+            true => object.get_with_parts().await?,
+            false => object.get(WantedBodies::None).await?,
+        };
+        let found = object.unlock(found).await?;
         let response = describe(&found, with_parts)?.attributes(&query)?;
         Ok(with_version(object.shown_name(found.version_name()), response))
     }

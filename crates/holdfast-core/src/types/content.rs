@@ -53,7 +53,7 @@ pub enum AmendedHeader {
 }
 
 impl AmendedHeader {
-    pub(crate) const ALL: [Self; 3] = [Self::Tags, Self::Acl, Self::Lock];
+    pub const ALL: [Self; 3] = [Self::Tags, Self::Acl, Self::Lock];
 
     const fn import_bit(self) -> u8 {
         (self as u8) << 3

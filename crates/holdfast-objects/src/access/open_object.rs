@@ -162,7 +162,9 @@ impl PendingRuling<'_> {
             None
         };
         // A guest must not be able to ask for a stale read.
-        let got = object.read(r.map(|r| r.max(bucket.settings.r)), bodies).await?;
+        let got = object
+            .read_for_client(r.map(|r| r.max(bucket.settings.r)), bodies)
+            .await?;
         let mut siblings: Vec<&Sibling> = match shown {
             ShownSiblings::Newest => got.record.visible().into_iter().collect(),
             ShownSiblings::All => got.record.siblings().iter().collect(),

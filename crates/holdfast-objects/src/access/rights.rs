@@ -25,7 +25,7 @@ use super::strangers::is_for_strangers;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::hidden_buckets::{QUEUE_BUCKET, SIDE_BUCKET};
+use crate::hidden_buckets::is_hidden;
 use crate::records::RecordRef;
 use crate::version_names::is_possible;
 
@@ -158,7 +158,7 @@ impl Backend {
 
     pub(crate) async fn unjudged_bucket(&self, caller: &Caller, name: &str) -> BackendResult<Option<Arc<Bucket>>> {
         Ok(match name {
-            SIDE_BUCKET | QUEUE_BUCKET => None,
+            _ if is_hidden(name) => None,
             _ if caller.principal.is_empty() => self.client.bucket_for_stranger(name).await?,
             _ => self.client.bucket(name).await?,
         })
@@ -361,9 +361,7 @@ impl Backend {
             return Err(caller.denied("*", wanted));
         }
         let mut buckets = self.client.buckets().await?;
-        buckets.retain(|bucket| {
-            !matches!(bucket.name.as_str(), SIDE_BUCKET | QUEUE_BUCKET) && !caller.is_guest_in(bucket)
-        });
+        buckets.retain(|bucket| !is_hidden(&bucket.name) && !caller.is_guest_in(bucket));
         buckets.retain(|bucket| {
             ruling == Ruling::Allowed || self.is_in_scope(caller, &bucket.name) || self.may_list(caller, bucket)
         });

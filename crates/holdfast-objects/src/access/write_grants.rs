@@ -39,11 +39,11 @@ impl RecordRef<'_> {
             let owner = Attributes::of(sibling).owner();
             sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
         };
-        let mut records = vec![self.read(None, WantedBodies::None).await?.record];
+        let mut records = vec![self.read_for_client(None, WantedBodies::None).await?.record];
         if self.bucket.settings.versioning == Versioning::Suspended {
             // The write replaces the null version, which need not be the current one.
             let null = self.at(Some(VersionId::NULL));
-            records.push(null.read(None, WantedBodies::None).await?.record);
+            records.push(null.read_for_client(None, WantedBodies::None).await?.record);
         }
         if records.iter().flat_map(|record| record.siblings()).all(is_replaceable) {
             return Ok(());

@@ -1,5 +1,6 @@
-//! What only an operator does: replace secrets, change access keys, and recover the objects of deleted buckets.
+//! What only an operator does: replace secrets, change access keys, import buckets, and recover the objects of deleted buckets.
 
+pub mod imports;
 pub mod keys;
 pub mod orphans;
 pub mod secrets;

@@ -1,11 +1,12 @@
 //! The state that all requests and jobs of one server share: its client, its keys and its caches.
 //!
 //! This module only holds that state: `config.rs` the settings, `configuration_cache.rs`, `policy_cache.rs` and
-//! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, and `usage_meters.rs` the meters
-//! of quotas. The modules above it have the logic.
+//! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, `import_activity.rs` the copies
+//! of imports, and `usage_meters.rs` the meters of quotas. The modules above it have the logic.
 
 mod config;
 mod configuration_cache;
+mod import_activity;
 mod policy_cache;
 pub(crate) mod remote_clients;
 mod upload_cache;
@@ -38,6 +39,7 @@ use upload_cache::{EncryptedUploads, UploadHeaders};
 use usage_meters::UsageMeters;
 
 pub use config::BackendConfig;
+pub use import_activity::{ImportActivity, RunningImport};
 
 /// What the front ends of one server share.
 pub struct Backend {
@@ -60,6 +62,7 @@ pub struct Backend {
     pub lifecycle_day_ms: u64,
     pub keyring: Arc<EncryptionKeys>,
     pub lost: LostObjects,
+    pub imports: ImportActivity<Self>,
     pub(crate) encrypted_uploads: EncryptedUploads,
     pub(crate) usage_meters: UsageMeters,
 }
@@ -75,6 +78,7 @@ impl Backend {
             client: server.client().clone(),
             lost: LostObjects::new(server.client().clone(), Arc::clone(&keyring)),
             keyring,
+            imports: ImportActivity::default(),
             server: Box::new(server),
             body_idle_timeout: config.body_idle_timeout,
             fairness: Fairness::new(config.requests_max),

@@ -108,7 +108,7 @@ impl VersioningChange {
 pub(super) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
-    if new.versioning.has_versions() {
+    if new.versioning.has_versions() || new.has_source {
         require_versions_level(backend)?;
     }
     Ok(())

@@ -59,6 +59,7 @@ pub struct ReceivedBody {
     pub(crate) key: Option<Arc<BodyKey>>,
     /// The MD5 in hex, unless the key hides it.
     pub etag: String,
+    pub(crate) md5: [u8; 16],
     /// Only if the receiver has asked for it.
     pub(crate) sha256: Option<[u8; 32]>,
     pub checksum: Option<Checksum>,
@@ -163,6 +164,7 @@ impl<S> IncomingBody<S> {
                 .as_ref()
                 .map_or_else(|| hex(&digests.md5), |key| key.etag(&digests.md5)),
             key,
+            md5: digests.md5,
             sha256: digests.sha256.filter(|_| wants_sha256),
             checksum: digests.checksum,
         })

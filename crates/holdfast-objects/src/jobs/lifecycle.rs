@@ -178,14 +178,18 @@ fn setting_of(bucket: &Bucket) -> String {
     bucket_setting_name(bucket.settings.id, LIFECYCLE.name)
 }
 
+/// Rules rest while a bucket has a source, until an operator has seen what they will expire (rule M9).
 fn with_rules(registry: &Registry) -> impl Iterator<Item = BucketRules> {
-    registry.buckets().filter_map(|bucket| {
-        let document = registry.setting(&setting_of(bucket))?.clone();
-        Some(BucketRules {
-            bucket: bucket.clone(),
-            document,
+    registry
+        .buckets()
+        .filter(|bucket| !bucket.settings.has_source())
+        .filter_map(|bucket| {
+            let document = registry.setting(&setting_of(bucket))?.clone();
+            Some(BucketRules {
+                bucket: bucket.clone(),
+                document,
+            })
         })
-    })
 }
 
 impl Pass {

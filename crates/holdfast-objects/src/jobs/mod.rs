@@ -1,8 +1,8 @@
-//! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, and moving
-//! tags and ACLs to their objects.
+//! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, importing
+//! buckets, and moving tags and ACLs to their objects.
 //!
-//! `attribute_move.rs`, `lifecycle.rs`, `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and `lost_objects.rs` implement
-//! `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
+//! `attribute_move.rs`, `import.rs`, `lifecycle.rs`, `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and
+//! `lost_objects.rs` implement `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
 //! nodes that are up. While nodes disagree on who is up, two may do the same work. That repeats a deletion or an
 //! event, and loses nothing.
 
@@ -10,6 +10,7 @@ mod attribute_move;
 mod delivery;
 mod event_conditions;
 mod event_lanes;
+mod import;
 mod lifecycle;
 mod lost_objects;
 mod runner;
@@ -24,6 +25,7 @@ use tracing::debug;
 use crate::backend::Backend;
 use attribute_move::{AttributeMove, watch_gateways};
 use delivery::EventDelivery;
+use import::Imports;
 use lifecycle::Lifecycle;
 use lost_objects::{AuditAfterRemoval, MarkReview};
 use runner::{Job, Runner, RunningPasses};
@@ -41,6 +43,7 @@ impl Jobs {
             runners: JoinSet::new(),
             running: Arc::default(),
         };
+        backend.imports.attach(backend);
         let Some(node) = backend.server.node() else { return jobs };
         if let Some(node) = node.running() {
             jobs.spawn(backend, AuditAfterRemoval::new(backend, node.layouts()));
@@ -53,6 +56,7 @@ impl Jobs {
             jobs.runners.spawn(watch_gateways(Arc::clone(backend)));
         }
         jobs.spawn(backend, EventDelivery::new(backend));
+        jobs.spawn(backend, Imports(Arc::clone(backend)));
         jobs.spawn(backend, MarkReview(Arc::clone(backend)));
         jobs
     }

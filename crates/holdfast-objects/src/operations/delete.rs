@@ -61,7 +61,7 @@ impl ObjectRef<'_> {
     async fn remove(self, name: &VersionName, mut options: WriteOptions) -> BackendResult<DeletedObject> {
         let version = self.version.unwrap_or_default();
         self.events().require_room(EventName::DELETE).await?;
-        let record = self.unjudged().read(None, WantedBodies::None).await?.record;
+        let record = self.unjudged().read_for_client(None, WantedBodies::None).await?.record;
         options.request = request_id::for_removal(options.request, version);
         let removal = PutValue::Removal {
             version,

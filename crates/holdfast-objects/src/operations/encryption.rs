@@ -1,5 +1,4 @@
-//! Finds the key of a write, an upload or a read. Every body passes here, so a bucket's default
-//! encryption holds for all front ends.
+//! Finds the key of an upload or a read. `records/body_key.rs` makes that of a new body.
 
 use std::sync::Arc;
 
@@ -10,12 +9,10 @@ use holdfast_node::random::unique_id;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::error::ErrorCode::{AccessDenied, InvalidArgument, InvalidRequest};
 use holdfast_s3::model::checksum::{HEADER_PREFIX, UploadChecksum};
-use holdfast_s3::model::encryption::Encryption;
 use http_body_util::BodyDataStream;
 
 use super::{FoundObject, ObjectRef};
 use crate::attributes::{Attributes, KeySource, StoredHeaders};
-use crate::configurations::BucketFeature;
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::{BackendResult, OperationError};
 
@@ -24,32 +21,6 @@ use crate::error::{BackendResult, OperationError};
 const ENCRYPTED_UPLOAD: u32 = 0x5EA1_ED00;
 
 impl ObjectRef<'_> {
-    /// The key for a new object, by the request or else by the bucket.
-    pub(super) async fn new_key(self) -> BackendResult<Option<Arc<BodyKey>>> {
-        let Self { backend, bucket, .. } = self;
-        let of_bucket = backend.rules_of::<BucketEncryption>(bucket).await?;
-        // A bucket's default keeps its key id as written, because programs compare the two.
-        let requested = self.encryption.map(|requested| requested.with_key_arn(&backend.region));
-        let Some(encryption) = requested.as_ref().or_else(|| of_bucket.as_ref()?.by_default.as_ref()) else {
-            return Ok(None);
-        };
-        if matches!(encryption, Encryption::CustomerKey(_))
-            && of_bucket.as_ref().is_some_and(|rule| rule.blocks_customer_keys)
-        {
-            return Err(OperationError::Denied(
-                "the bucket's encryption configuration blocks SSE-C".into(),
-            ));
-        }
-        let key = Box::pin(BodyKey::new(
-            &backend.keyring,
-            encryption,
-            &self.unjudged().object_key(),
-        ))
-        .await?;
-        Box::pin(backend.use_feature(bucket, BucketFeature::Encryption)).await?;
-        Ok(Some(Arc::new(key)))
-    }
-
     /// Refuses a copy onto itself that asks for no change. As in AWS, a bucket's default encryption counts as one.
     pub(crate) async fn require_default_encryption(self) -> BackendResult<()> {
         let rule = self.backend.rules_of::<BucketEncryption>(self.bucket).await?;
@@ -63,7 +34,7 @@ impl ObjectRef<'_> {
 
     /// The id for a new upload. If it is encrypted, the headers from which its key derives are added to `headers`.
     pub(crate) async fn new_upload_id(self, headers: &mut StoredHeaders) -> BackendResult<UploadId> {
-        let Some(key) = self.new_key().await? else {
+        let Some(key) = self.unjudged().new_key(self.encryption).await? else {
             return Ok(UploadId(unique_id()));
         };
         let id = UploadId(unique_id() << 32 | u128::from(ENCRYPTED_UPLOAD));

@@ -20,6 +20,7 @@ use crate::attributes::Attributes;
 use crate::encryption::blocks::BlockOpener;
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::BackendResult;
+use crate::imports::serve::is_at_source;
 use crate::version_names::sibling_name;
 
 /// One sibling of an object.
@@ -63,7 +64,7 @@ impl ObjectRef<'_> {
         if let Some(pending) = self.pending {
             return Box::pin(pending.read(self.unjudged(), r, bodies, shown)).await;
         }
-        self.unjudged().read(r, bodies).await
+        self.unjudged().read_for_client(r, bodies).await
     }
 
     /// Reads the newest sibling. Its body and its parts need [`WantedBodies::Newest`] and [`Self::unlock`].
@@ -71,6 +72,16 @@ impl ObjectRef<'_> {
         let got = self.judged_record(None, bodies, ShownSiblings::Newest).await?;
         let found = got.record.visible().map(|sibling| FoundObject::new(&got, sibling));
         found.ok_or_else(|| self.absence(&got.record))
+    }
+
+    /// Like [`Self::get`], for a request about the parts of the object. During an import, only a copy has those.
+    pub async fn get_with_parts(self) -> BackendResult<FoundObject> {
+        let found = self.get(WantedBodies::Newest).await?;
+        if !(is_at_source(&found.sibling) && found.sibling.content.etag.contains('-')) {
+            return Ok(found);
+        }
+        self.unjudged().at(Some(found.version)).copy_first().await?;
+        self.get(WantedBodies::Newest).await
     }
 
     /// Reads the record, and chooses the sibling with this dot, or else the newest.
@@ -100,9 +111,16 @@ impl ObjectRef<'_> {
         Ok((got, chosen))
     }
 
-    /// Streams `range` of a sibling's body. Every byte has passed its checksum.
+    /// Streams `range` of a sibling's body. Every byte has passed its checksum, unless it comes from the bucket's
+    /// source.
     pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
         let (form, length) = (found.sibling.content.body, range.end - range.start);
+        if is_at_source(&found.sibling) {
+            let pieces = self
+                .unjudged()
+                .stream_from_source((found.version, &found.sibling), range);
+            return Ok(ResponseBody::streamed(Box::pin(pieces).await?, length));
+        }
         let (opener, range) = if found.is_sealed() {
             let (opener, sealed) = found.opener(&range)?;
             (Some(Box::new(opener)), sealed)

@@ -10,7 +10,8 @@ use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::listing::{TOP_RANK, VersionPosition, parse_rank};
+use crate::imports::serve_listing::list_for_client;
+use crate::listing::{TOP_RANK, VersionPage, VersionPosition, VersionQuery, parse_rank, versions_listed_by};
 use crate::records::RecordRef;
 use crate::version_names::{id_of, is_possible};
 
@@ -25,12 +26,17 @@ pub struct UploadPage {
 
 impl Backend {
     /// One page of at most 1,000 keys and common prefixes.
-    pub async fn list(&self, mut list: List) -> BackendResult<ListOutcome> {
+    pub async fn list(&self, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
         if list.count_max == 0 {
             return Ok(ListOutcome::default());
         }
         list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
-        Ok(self.client.list(list).await?)
+        list_for_client(self, bucket, list).await
+    }
+
+    /// One page of versions for a client.
+    pub async fn list_versions(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
+        versions_listed_by(&self.client, bucket, query, |list| list_for_client(self, bucket, list)).await
     }
 
     /// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that
@@ -62,7 +68,7 @@ impl Backend {
             (Some(rank), _) => Some(rank),
             (None, version) => {
                 let record = RecordRef::new(self, bucket, &key).at(version);
-                let got = record.read(None, WantedBodies::None).await?;
+                let got = record.read_for_client(None, WantedBodies::None).await?;
                 Some(got.record.rank().unwrap_or(TOP_RANK))
             }
         };

@@ -93,7 +93,7 @@ impl ObjectRef<'_> {
     {
         let fits = move |size| self.quotas().check(QuotaDemand::Object(size, options));
         fits(body.length.unwrap_or(0)).await?;
-        let key = self.new_key().await?;
+        let key = self.unjudged().new_key(self.encryption).await?;
         let writer = ChunkedWriter::object(&self.backend.client, self.bucket.settings, self.unjudged().object_key());
         body.receive(
             writer.charged_to(self.tenant()),
@@ -119,6 +119,7 @@ impl ObjectRef<'_> {
             sha256,
             checksum,
             key,
+            ..
         } = received;
         if let Some(sha256) = &sha256 {
             options.request = request_id::for_body(options.request, sha256);

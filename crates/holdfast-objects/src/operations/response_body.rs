@@ -84,6 +84,15 @@ impl ResponseBody {
         })
     }
 
+    /// A body of `length` bytes whose sender has already answered.
+    pub(super) const fn streamed(pieces: BoxStream<'static, Result<Bytes, ReadFault>>, length: u64) -> Self {
+        Self {
+            first: None,
+            rest: Mutex::new(pieces),
+            remaining: length,
+        }
+    }
+
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyInterrupted>>> {
         if self.remaining == 0 {
             return Poll::Ready(None);

@@ -38,10 +38,18 @@ impl ObjectRef<'_> {
 
     async fn write_once(self, mut value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         self.refuse_context(&options)?;
+        // The homes can judge a write only by what they hold (rule M6).
+        let record = self.unjudged();
+        match &value {
+            PutValue::Amendment(amendment) => record.at(Some(amendment.version)).copy_first().await?,
+            PutValue::Removal { version, .. } => record.at(Some(*version)).copy_first().await?,
+            _ if options.condition.is_some() => record.at(None).copy_first().await?,
+            _ => {}
+        }
         if let PutValue::Object { headers, .. } = &mut value {
             self.finish_lock(headers).await?;
         }
-        self.unjudged().write(value, options).await
+        record.write(value, options).await
     }
 
     /// A context says which siblings a write replaces, and versions are not replaced.

@@ -4,6 +4,7 @@
 //! themselves, and `operations` puts the steps together. `side_records.rs` has the changed tags and ACLs of buckets
 //! that do not amend their objects yet.
 
+mod body_key;
 pub(crate) mod side_records;
 
 use holdfast_core::types::amendment::Amendment;

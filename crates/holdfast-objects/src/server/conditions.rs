@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub const EVENTS_WAITING: &str = "events_waiting";
 /// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.
 pub const EVENT_QUEUE_FULL: &str = "event_queue_full";
+/// Imports keep failing, or wait for an operator. The condition counts their buckets.
+pub const IMPORT_STALLED: &str = "import_stalled";
 
 /// A report is one datagram, so a detail is cut to this length, and further if the report is too long.
 const DETAIL_BYTES_MAX: usize = 160;

@@ -131,7 +131,7 @@ pub(crate) async fn page_of(
         after: options.after,
         what: Listed::Objects,
     };
-    let page = backend.list(page).await?;
+    let page = backend.list(bucket, page).await?;
     let has_versions = bucket.settings.versioning.has_versions();
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());
     for entry in page.entries {

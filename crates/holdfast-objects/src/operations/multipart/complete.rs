@@ -173,7 +173,10 @@ impl ObjectRef<'_> {
     }
 
     async fn complete_once(self, id: UploadId, mut step: UploadStep) -> BackendResult<PutOutcome> {
-        if let UploadStep::Complete { headers, .. } = &mut step {
+        if let UploadStep::Complete { headers, condition, .. } = &mut step {
+            if condition.is_some() {
+                self.unjudged().copy_first().await?;
+            }
             self.finish_lock(headers).await?;
         }
         let record = self.unjudged();

@@ -1,0 +1,288 @@
+//! Stores the body of a version from the source, in the same parts, and checks it (rule M8).
+//!
+//! An ETag need not be a digest: MinIO's SSE-KMS objects have others. So a body that does not match its ETag is read a
+//! second time, and two equal reads are accepted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::PartId;
+use holdfast_core::types::sealed::sealed_bytes;
+use holdfast_digest::BodyHasher;
+use holdfast_node::cluster::ChunkedWriter;
+use holdfast_s3::encoding::binary::hex;
+use holdfast_s3::encoding::headers::value;
+use holdfast_s3::error::ErrorCode::{BadDigest, KmsNotFound};
+use holdfast_s3::model::digests::DeclaredDigests;
+use holdfast_s3::model::encryption::{Encryption, KMS_KEY_DEFAULT};
+use holdfast_s3::model::multipart::etag_of_parts;
+use http::header::CONTENT_RANGE;
+use reqwest::Response;
+use tokio::sync::SemaphorePermit;
+
+use super::part_notes::{PartNotes, StoredPart};
+use super::source::{ImportError, ImportResult, Source};
+use super::source_object::{SourceObject, SourceVersion};
+use crate::encryption::object_key::BodyKey;
+use crate::error::OperationError;
+use crate::ingest::{IncomingBody, ReceivedBody};
+use crate::records::RecordRef;
+
+/// Longer bodies take turns, so that an import leaves most of the memory for bodies to clients.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+const PARTS_AT_ONCE: usize = 4;
+/// Longer than the read timeout of the HTTP client, whose error names the source.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A version whose chunks are stored and checked, but not committed.
+pub(super) struct FetchedObject {
+    pub(super) object: SourceObject,
+    pub(super) body: StoredBody,
+    pub(super) key: Option<Arc<BodyKey>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct BodyCopy<'a> {
+    pub(super) source: Source<'a>,
+    pub(super) target: RecordRef<'a>,
+    /// Counts the bytes as they arrive.
+    pub(super) bytes_read: &'a AtomicU64,
+}
+
+impl BodyCopy<'_> {
+    /// `None`: the version is gone, or has been replaced since it was listed.
+    pub(super) async fn fetch(self, listed: &SourceVersion) -> ImportResult<Option<FetchedObject>> {
+        let is_listed = |object: &SourceObject| object.version.summary.etag == listed.summary.etag;
+        if listed.summary.etag.contains('-') {
+            return match self.source.head(self.target.key, Some(&listed.id)).await? {
+                Some(object) if is_listed(&object) => Box::pin(self.fetch_parts(object)).await.map(Some),
+                _ => Ok(None),
+            };
+        }
+        let _turn = self.turn(listed.summary.size).await;
+        let got = self.source.get(self.target.key, &listed.id).await?;
+        let Some((object, response)) = got.filter(|(object, _)| is_listed(object)) else {
+            return Ok(None);
+        };
+        let key = self.new_key(&object).await?;
+        let checksum = object.checksum.as_ref();
+        let declared = DeclaredDigests {
+            algorithm: checksum.map(|checksum| checksum.algorithm),
+            checksum: checksum.map(|checksum| checksum.value.clone()),
+            ..DeclaredDigests::default()
+        };
+        let RecordRef { backend, bucket, .. } = self.target;
+        let writer = ChunkedWriter::object(&backend.client, bucket.settings, self.target.object_key());
+        let size = object.version.summary.size;
+        let received = self.receive(response, size, writer, key.clone(), declared).await?;
+        let md5 = hex(&received.md5);
+        if checksum.is_none() && !md5.eq_ignore_ascii_case(&object.version.summary.etag) {
+            self.read_again(&object, &[(size, &md5)]).await?;
+        }
+        let body = received.writer.finish().await?;
+        Ok(Some(FetchedObject { object, body, key }))
+    }
+
+    async fn fetch_parts(self, object: SourceObject) -> ImportResult<FetchedObject> {
+        let summary = &object.version.summary;
+        let count = summary.etag.rsplit('-').next().and_then(|count| count.parse().ok());
+        let mut notes = PartNotes::load(self.target, summary, count.unwrap_or(1)).await?;
+        let key = match notes.key_headers() {
+            Some(headers) => BodyKey::stored(&self.target.backend.keyring, headers, None)
+                .await?
+                .map(Arc::new),
+            None => self.new_key(&object).await?,
+        };
+        let noted = notes.take_parts();
+        let part = |number| {
+            let (noted, notes, object, key) = (noted.get(&number).cloned(), &notes, &object, key.clone());
+            async move {
+                if noted.is_some() {
+                    return Ok(noted);
+                }
+                let part = self.fetch_part(object, Some(number), key.clone()).await?;
+                if let Some(part) = &part {
+                    notes.add(part, key.as_deref()).await?;
+                }
+                ImportResult::Ok(part)
+            }
+        };
+        let fetched = stream::iter(1..=count.unwrap_or(0)).map(part).buffered(PARTS_AT_ONCE);
+        let (mut fetched, mut parts) = (fetched.boxed(), Vec::new());
+        while let Some(Some(part)) = fetched.try_next().await? {
+            parts.push(part);
+        }
+        drop(fetched);
+        let end = parts
+            .iter()
+            .try_fold(0, |at, part| (part.offset == at).then_some(at + part.size));
+        if parts.is_empty() || end != Some(summary.size) {
+            // The source does not tell its parts, so the object becomes a single one.
+            parts = Vec::from_iter(self.fetch_part(&object, None, key.clone()).await?);
+        }
+        // The notes go first. Otherwise a retry would continue with a part that has failed the check.
+        notes.claim().await?;
+        if etag_of_parts(parts.iter().map(|part| part.md5.as_str())).as_ref() != Some(&summary.etag) {
+            let _turn = self.turn(summary.size).await;
+            let digests = Vec::from_iter(parts.iter().map(|part| (part.size, part.md5.as_str())));
+            self.read_again(&object, &digests).await?;
+        }
+        let commit_deadline_ms = parts.iter().map(|part| part.commit_deadline_ms).min().unwrap_or(0);
+        let parts = parts.into_iter().map(|part| ManifestPart {
+            id: PartId(part.id),
+            number: part.number,
+            size: if key.is_some() {
+                sealed_bytes(part.size)
+            } else {
+                part.size
+            },
+            chunk_bytes: CHUNK_BYTES,
+            checksums: part.checksums,
+        });
+        let body = StoredBody::Chunked {
+            manifest: Manifest { parts: parts.collect() },
+            commit_deadline_ms,
+        };
+        Ok(FetchedObject { object, body, key })
+    }
+
+    /// Stores the part with this number, or the whole body as one part. `None`: the source does not serve that part.
+    async fn fetch_part(
+        self,
+        object: &SourceObject,
+        number: Option<u16>,
+        key: Option<Arc<BodyKey>>,
+    ) -> ImportResult<Option<StoredPart>> {
+        let SourceVersion { id, summary } = &object.version;
+        let _turn = self.turn(summary.size).await;
+        let mut call = self.source.same_object_call(self.target.key, id, &summary.etag);
+        call.query
+            .extend(number.map(|number| ("partNumber", number.to_string())));
+        let response = match self.source.send(&call).await {
+            Err(error) if number.is_some() && matches!(error.status().map(u16::from), Some(400 | 416 | 501)) => {
+                return Ok(None);
+            }
+            sent => sent?,
+        };
+        let range = value(response.headers(), CONTENT_RANGE).and_then(|range| offset_and_size(&range));
+        let Some((offset, size)) = number.map_or(Some((0, summary.size)), |_| range) else {
+            return Ok(None);
+        };
+        let declared = DeclaredDigests {
+            algorithm: object.checksum.as_ref().map(|checksum| checksum.algorithm),
+            ..DeclaredDigests::default()
+        };
+        let RecordRef { backend, bucket, .. } = self.target;
+        let writer = ChunkedWriter::part(&backend.client, bucket.settings, self.target.object_key());
+        let part = writer.upload_part().unwrap_or_default();
+        let received = self.receive(response, size, writer, key.clone(), declared).await?;
+        let mut checksums = Vec::new();
+        received.checksum.iter().for_each(|sum| sum.store(&mut checksums));
+        key.iter().for_each(|key| key.toggle_checksum(part, &mut checksums));
+        let StoredBody::Chunked { commit_deadline_ms, .. } = received.writer.finish().await? else {
+            unreachable!("the writer of a part stores chunks");
+        };
+        Ok(Some(StoredPart {
+            id: part.0,
+            number: number.unwrap_or(1),
+            offset,
+            size,
+            md5: hex(&received.md5),
+            checksums,
+            commit_deadline_ms,
+        }))
+    }
+
+    async fn receive(
+        self,
+        response: Response,
+        size: u64,
+        writer: ChunkedWriter,
+        key: Option<Arc<BodyKey>>,
+        declared: DeclaredDigests,
+    ) -> ImportResult<ReceivedBody> {
+        let pieces = stream::try_unfold(response, |mut response| async move {
+            let piece = response.chunk().await?;
+            let length = piece.as_ref().map_or(0, |piece| piece.len() as u64);
+            self.bytes_read.fetch_add(length, Ordering::Relaxed);
+            ImportResult::Ok(piece.map(|piece| (piece, response)))
+        });
+        let body = IncomingBody {
+            bytes_max: size,
+            ..IncomingBody::new(pieces.boxed(), Some(size), declared)
+        };
+        let fits = |_| std::future::ready(Ok(()));
+        let received = body.receive(writer, key, false, IDLE_TIMEOUT, fits).await;
+        received.map_err(|error| match error {
+            ImportError::Cluster(OperationError::Invalid(error)) if error.code == BadDigest => {
+                ImportError::BadAnswer("sends a body that does not match its checksum".into())
+            }
+            ImportError::Cluster(OperationError::WrongLength | OperationError::TooLarge { .. }) => wrong_length(),
+            error => error,
+        })
+    }
+
+    /// Reads the body again, and compares the size and MD5 of each part.
+    async fn read_again(self, object: &SourceObject, parts: &[(u64, &str)]) -> ImportResult<()> {
+        let SourceVersion { id, summary } = &object.version;
+        let call = self.source.same_object_call(self.target.key, id, &summary.etag);
+        let (mut response, mut rest) = (self.source.send(&call).await?, bytes::Bytes::new());
+        for &(mut left, md5) in parts {
+            let mut hasher = BodyHasher::new(false);
+            while left > 0 {
+                if rest.is_empty() {
+                    rest = response.chunk().await?.ok_or_else(wrong_length)?;
+                }
+                let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
+                left -= piece.len() as u64;
+                hasher.update(&piece);
+            }
+            if hex(&hasher.finish().0) != md5 {
+                let why = "sends a body that matches neither its ETag nor a second read";
+                return Err(ImportError::BadAnswer(why.into()));
+            }
+        }
+        Ok(())
+    }
+
+    /// What was encrypted at the source is encrypted here: by the named key of the same name, or else by the default one.
+    async fn new_key(self, object: &SourceObject) -> ImportResult<Option<Arc<BodyKey>>> {
+        match self.target.new_key(object.encryption.as_ref()).await {
+            Err(OperationError::Invalid(error)) if error.code == KmsNotFound && object.encryption.is_some() => {
+                let by_default = Encryption::NamedKey {
+                    id: KMS_KEY_DEFAULT.to_owned(),
+                    context: String::new(),
+                };
+                Ok(self.target.new_key(Some(&by_default)).await?)
+            }
+            key => Ok(key?),
+        }
+    }
+
+    async fn turn(&self, size: u64) -> Option<SemaphorePermit<'_>> {
+        let turns = &self.target.backend.imports.large_bodies;
+        if size > SMALL_BYTES_MAX {
+            turns.acquire().await.ok()
+        } else {
+            None
+        }
+    }
+}
+
+fn wrong_length() -> ImportError {
+    ImportError::BadAnswer("sends a body of another length than it has announced".into())
+}
+
+/// Reads `bytes FIRST-LAST/SIZE`.
+pub(super) fn offset_and_size(content_range: &str) -> Option<(u64, u64)> {
+    let (first, last) = content_range
+        .strip_prefix("bytes ")?
+        .split_once('/')?
+        .0
+        .split_once('-')?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    Some((first, last.checked_sub(first)?.checked_add(1)?))
+}

@@ -1,0 +1,415 @@
+//! Makes the imported versions of one key equal to the source's, by the plan of [`holdfast_core::import`].
+//!
+//! **Invariants.** Every write carries the settings of the bucket as they were before the source was read, so the fence
+//! of a verification refuses it if it is late (rule M4). Nothing is removed without the source's proof, and no lock is
+//! bypassed (rule M7).
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, admit_write, plan_copy};
+use holdfast_core::types::amendment::{AmendedHeader, Amender, Amendment, Change};
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::condition::Unmet;
+use holdfast_core::types::content::Content;
+use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick, VersionId};
+use holdfast_core::types::import::{ImportedValue, ImportedVersion};
+use holdfast_core::types::lock::Lock;
+use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::wire::format::encoded::EncodedRecord;
+use holdfast_core::wire::format::limit::ETAG_BYTES_MAX;
+use holdfast_core::wire::request::{PutValue, WantedBodies, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::model::object_headers::sort_and_check;
+use holdfast_s3::model::tags::Tags;
+
+use super::body::{BodyCopy, FetchedObject};
+use super::source::{ImportError, ImportResult, Source};
+use super::source_object::{SourceObject, SourceVersion, id_at_source, unsupported};
+use super::state::Amount;
+use crate::attributes::{Attribute, Attributes, KeySource};
+use crate::encryption::object_key::WHOLE;
+use crate::error::OperationError;
+use crate::listing::{TOP_RANK, VersionPosition, VersionQuery, page_of_versions};
+use crate::records::{RecordRef, WriteOptions};
+
+/// The page size when one key is listed.
+const SINGLE_KEY_ENTRIES: u32 = 64;
+
+/// The versions whose metadata, tags and locks are compared, too. That takes a request for each.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Inspected {
+    None,
+    One(VersionId),
+    All,
+}
+
+/// What a copy has done and found.
+#[derive(Default, Debug)]
+pub(crate) struct CopyOutcome {
+    pub(super) copied: Amount,
+    /// See [`super::state::PassFindings`] for these three.
+    pub(super) changes: u64,
+    pub(super) deferred_deletions: u64,
+    pub(super) unlisted: u64,
+    /// Why the key stays different from the source's.
+    pub(crate) problem: Option<String>,
+    /// The source has changed the key after a client wrote it here.
+    pub(super) is_conflict: bool,
+    /// The source has no such key.
+    pub(crate) is_absent: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct KeyCopy<'a> {
+    pub(crate) source: Source<'a>,
+    pub(crate) target: RecordRef<'a>,
+    pub(crate) inspected: Inspected,
+    /// How many versions may still be removed.
+    pub(crate) deletion_budget: &'a AtomicU64,
+    pub(crate) bytes_read: &'a AtomicU64,
+}
+
+/// Whether a listing alone shows that a copy has nothing to do.
+pub(super) fn is_copied(theirs: &[SourceVersion], held: &[HeldVersion]) -> bool {
+    held.iter().all(|own| own.dot.is_imported()) && plan(theirs, held).is_empty()
+}
+
+fn last_client_write_ms(held: &[HeldVersion]) -> Option<u64> {
+    let of_clients = held.iter().filter(|own| !own.dot.is_imported());
+    of_clients.map(|own| own.summary.date_ms).max()
+}
+
+/// The first error that concerns only one version. It must not keep the other versions from being copied.
+struct VersionErrors(Option<ImportError>);
+
+impl VersionErrors {
+    /// Passes on the errors that would also stop the other versions.
+    fn keep(&mut self, result: ImportResult<()>) -> ImportResult<()> {
+        match result {
+            Err(error @ (ImportError::Refused { .. } | ImportError::Unsupported(_))) if !error.is_throttling() => {
+                self.0.get_or_insert(error);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
+fn plan(theirs: &[SourceVersion], held: &[HeldVersion]) -> Vec<CopyStep> {
+    plan_copy(&Vec::from_iter(theirs.iter().map(|one| one.summary.clone())), held)
+}
+
+/// The amendments that give a version the source's tags and lock, apart from those that a client has changed here.
+pub(super) fn amendments(theirs: &SourceObject, held: &Content, can_lock: bool) -> Vec<Change> {
+    let mut changes = Vec::new();
+    if !held.is_amended_by_client(AmendedHeader::Tags) && Attributes::new(&held.headers).get::<Tags>() != theirs.tags {
+        changes.push(Change::Tags(theirs.tags.encode()));
+    }
+    if can_lock && !held.is_amended_by_client(AmendedHeader::Lock) {
+        let (own, is_held) = (held.lock(), theirs.lock.legal_hold == Some(true));
+        changes.extend((own.legal_hold.unwrap_or(false) != is_held).then_some(Change::LegalHold(is_held)));
+        changes.extend((own.retention != theirs.lock.retention).then_some(Change::Retention(theirs.lock.retention)));
+    }
+    changes
+}
+
+impl KeyCopy<'_> {
+    /// Copies the key. A side that the caller has not listed is listed here, the target first. After an error, the
+    /// outcome has what was done until then.
+    pub(crate) async fn run(
+        self,
+        theirs: Option<&[SourceVersion]>,
+        held: Option<&[HeldVersion]>,
+        outcome: &mut CopyOutcome,
+    ) -> ImportResult<()> {
+        if self.target.key.is_empty() || self.target.key.len() > KEY_BYTES_MAX {
+            return Err(ImportError::Unsupported(format!(
+                "a key has 1 to {KEY_BYTES_MAX} bytes"
+            )));
+        }
+        let mut held = match held {
+            Some(held) => held.to_vec(),
+            None => self.list_target().await?,
+        };
+        let theirs = match theirs {
+            Some(theirs) => theirs,
+            None => &self.list_source(outcome).await?,
+        };
+        outcome.is_absent = theirs.is_empty();
+        let newest_ms = theirs.last().map_or(0, |newest| newest.summary.date_ms);
+        outcome.is_conflict |= last_client_write_ms(&held).is_some_and(|written_ms| written_ms < newest_ms);
+        let mut errors = VersionErrors(None);
+        for own in &mut held {
+            let is_inspected = [Inspected::All, Inspected::One(own.summary.version)].contains(&self.inspected);
+            if is_inspected && own.dot.is_imported() {
+                errors.keep(self.inspect(own, outcome).await)?;
+            }
+        }
+        for step in plan(theirs, &held) {
+            let (index, why) = match step {
+                CopyStep::Write { index, tick } => {
+                    errors.keep(self.write(&theirs[index], tick, outcome).await)?;
+                    continue;
+                }
+                CopyStep::Remove { version, tick } => {
+                    errors.keep(self.remove(version, tick, outcome).await)?;
+                    continue;
+                }
+                CopyStep::OtherContent { index } => (index, "has other content than when it was copied"),
+                CopyStep::Fixed { index } => (index, "has another place or other metadata there, but is locked here"),
+            };
+            outcome.problem = Some(format!("the source's version {} {why}", theirs[index].id));
+        }
+        errors.0.map_or(Ok(()), Err)
+    }
+
+    async fn list_target(self) -> ImportResult<Vec<HeldVersion>> {
+        let RecordRef {
+            backend, bucket, key, ..
+        } = self.target;
+        if !bucket.settings.versioning.has_versions() {
+            let record = self.record(VersionId::NULL).await?;
+            return Ok(Vec::from_iter(HeldVersion::of(&EncodedRecord::of(&record))));
+        }
+        let top = VersionPosition {
+            key: key.to_owned(),
+            below: Some(TOP_RANK),
+        };
+        let (mut held, mut next) = (Vec::new(), Some(top));
+        while let Some(after) = next {
+            let query = VersionQuery {
+                prefix: key,
+                delimiter: "",
+                after,
+                count_max: SINGLE_KEY_ENTRIES.max(held.len() as u32),
+            };
+            let page = page_of_versions(&backend.client, bucket, query).await?;
+            let own = page.encoded().filter(|(its, _)| *its == key);
+            held.extend(own.filter_map(|(_, record)| HeldVersion::of(record)));
+            next = page.next.filter(|next| next.key == key && next.below.is_some());
+        }
+        Ok(held)
+    }
+
+    /// MinIO hides `a/b` from listings while `a` exists. Of such a key, only the current version can be found.
+    async fn list_source(self, outcome: &mut CopyOutcome) -> ImportResult<Vec<SourceVersion>> {
+        let listed = self.source.list_key(self.target.key).await?;
+        if !listed.is_empty() {
+            return Ok(listed);
+        }
+        let current = self.source.head(self.target.key, None).await?;
+        outcome.unlisted += u64::from(current.is_some());
+        Ok(Vec::from_iter(current.map(|object| object.version)))
+    }
+
+    async fn record(self, version: VersionId) -> ImportResult<Record> {
+        Ok(self
+            .target
+            .at(Some(version))
+            .read(None, WantedBodies::None)
+            .await?
+            .record)
+    }
+
+    const fn can_lock(self, version: VersionId) -> bool {
+        matches!(self.target.bucket.settings.versioning, Versioning::Locked) && !version.is_null()
+    }
+
+    /// Compares what listings do not show, and amends tags and locks.
+    async fn inspect(self, own: &mut HeldVersion, outcome: &mut CopyOutcome) -> ImportResult<()> {
+        let version = own.summary.version;
+        let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
+        let Some(sibling) = got.record.shown().filter(|sibling| sibling.dot.is_imported()) else {
+            return Ok(());
+        };
+        // This read has begun a read repair, whose result the next pass confirms (rule M4).
+        outcome.changes += u64::from(got.clocks.windows(2).any(|pair| pair[0].1 != pair[1].1));
+        if own.summary.is_marker {
+            return Ok(());
+        }
+        let id = id_at_source(version, &sibling.content);
+        let theirs = self.source.head(self.target.key, Some(&id)).await?;
+        let Some(theirs) = theirs.filter(|theirs| theirs.version.summary.etag == own.summary.etag) else {
+            return Ok(());
+        };
+        own.is_outdated = !theirs.has_metadata_of(&sibling.content);
+        self.report_lost_lock(&theirs, outcome);
+        for change in amendments(&theirs, &sibling.content, self.can_lock(version)) {
+            if !matches!(change, Change::Tags(_)) {
+                self.keep_key(&sibling.content.headers).await?;
+            }
+            match self.target.amend(amendment(version, sibling, change)).await {
+                Err(error) if is_locked(&error) => {
+                    outcome.problem = Some(format!("the source has shortened the retention of version {id}"));
+                }
+                amended => outcome.changes += u64::from(amended?),
+            }
+        }
+        Ok(())
+    }
+
+    /// MinIO's folder objects are null versions that take a bucket's default retention, and have no bytes to protect.
+    fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
+        let SourceVersion { id, summary } = &theirs.version;
+        if theirs.lock.is_active(unix_ms()) && !self.can_lock(summary.version) && summary.size > 0 {
+            outcome.problem = Some(format!("version {id} is copied, but cannot be locked here"));
+        }
+    }
+
+    async fn write(self, theirs: &SourceVersion, planned: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {
+        let SourceVersion { id, summary } = theirs;
+        let record = self.record(summary.version).await?;
+        let tick = match admit_write(&record, summary, planned) {
+            Ok(tick) => tick,
+            Err(Unwritten::Present) => return Ok(()),
+            Err(Unwritten::ChangedHere) => {
+                outcome.is_conflict |= summary.version.is_null() && record.tick_max().millis() < summary.date_ms;
+                return Ok(());
+            }
+            Err(Unwritten::AwaitsCollection) => {
+                outcome.problem = Some(format!(
+                    "version {id} was gone at the source and is back; it can be copied in about an hour, or after \
+                     `holdfast cluster free-space`"
+                ));
+                return Ok(());
+            }
+        };
+        // A version that has changed since it was listed is a change, too. The next pass copies it.
+        outcome.changes += 1;
+        let Some(value) = self.fetch(theirs, outcome).await? else {
+            return Ok(());
+        };
+        self.put(summary.version, tick, summary.date_ms, value).await?;
+        outcome.copied += Amount {
+            versions: 1,
+            bytes: summary.size,
+        };
+        Ok(())
+    }
+
+    async fn fetch(self, theirs: &SourceVersion, outcome: &mut CopyOutcome) -> ImportResult<Option<ImportedValue>> {
+        let (
+            summary,
+            Self {
+                source,
+                target,
+                bytes_read,
+                ..
+            },
+        ) = (&theirs.summary, self);
+        if summary.is_marker {
+            let headers = sort_and_check(theirs.id_header()).map_err(unsupported)?;
+            return Ok(Some(ImportedValue::Marker { headers }));
+        }
+        if summary.etag.len() > ETAG_BYTES_MAX {
+            return Err(ImportError::Unsupported(format!(
+                "its ETag has more than {ETAG_BYTES_MAX} bytes"
+            )));
+        }
+        let copy = BodyCopy {
+            source,
+            target,
+            bytes_read,
+        };
+        let Some(FetchedObject { object, body, key }) = copy.fetch(theirs).await? else {
+            return Ok(None);
+        };
+        if object.version.summary.size != summary.size {
+            return Err(ImportError::BadAnswer("lists another size than it sends".into()));
+        }
+        self.report_lost_lock(&object, outcome);
+        let mut headers = object.stored_headers(self.can_lock(summary.version))?;
+        if let Some(key) = key {
+            key.toggle_checksum(WHOLE, &mut headers);
+            headers.extend_from_slice(&key.headers);
+            headers = sort_and_check(headers).map_err(unsupported)?;
+        }
+        if Attributes::new(&headers).has::<Lock>() {
+            self.keep_key(&headers).await?;
+        }
+        let etag = summary.etag.clone();
+        Ok(Some(ImportedValue::Object { etag, headers, body }))
+    }
+
+    async fn remove(self, version: VersionId, tick: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {
+        let record = self.record(version).await?;
+        // Another copy may have written the null version again, after the source's listing.
+        let Some(sibling) = record
+            .shown()
+            .filter(|own| own.dot.is_imported() && own.dot.tick < tick)
+        else {
+            return Ok(());
+        };
+        let id = id_at_source(version, &sibling.content);
+        if !self.source.is_absent(self.target.key, Some(&id)).await? {
+            outcome.unlisted += 1;
+            return Ok(());
+        }
+        if sibling.content.lock().is_active(unix_ms()) {
+            outcome.problem = Some(format!("version {id} is gone at the source, but is locked here"));
+            return Ok(());
+        }
+        let spend = |left: u64| left.checked_sub(1);
+        if self
+            .deletion_budget
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend)
+            .is_err()
+        {
+            outcome.deferred_deletions += 1;
+            return Ok(());
+        }
+        outcome.changes += 1;
+        if version.is_null() {
+            return self.put(version, tick, 0, ImportedValue::Deletion).await;
+        }
+        let removal = PutValue::Removal {
+            version,
+            bypasses_governance: false,
+            by_import: true,
+        };
+        match self.target.write(removal, WriteOptions::default()).await {
+            // A client has locked it meanwhile. The next pass reports that.
+            Err(error) if is_locked(&error) => Ok(()),
+            written => Ok(written.map(drop)?),
+        }
+    }
+
+    async fn put(self, version: VersionId, tick: Tick, date_ms: u64, value: ImportedValue) -> ImportResult<()> {
+        let imported = PutValue::Imported(Box::new(ImportedVersion {
+            version,
+            tick,
+            date_ms,
+            value,
+        }));
+        self.target.write(imported, WriteOptions::default()).await?;
+        Ok(())
+    }
+
+    /// Keeps the named key of a locked version from being deleted (rule V8).
+    async fn keep_key(self, headers: &[(String, String)]) -> ImportResult<()> {
+        if let KeySource::Named(id) = Attributes::new(headers).key_source() {
+            self.target.backend.note_locked_key(self.target.bucket, id).await?;
+        }
+        Ok(())
+    }
+}
+
+const fn amendment(version: VersionId, sibling: &Sibling, change: Change) -> Amendment {
+    Amendment {
+        version,
+        sibling: sibling.request,
+        change,
+        bypasses_governance: false,
+        by: Amender::Import,
+    }
+}
+
+const fn is_locked(error: &OperationError) -> bool {
+    matches!(
+        error,
+        OperationError::Write(WriteError {
+            fault: WriteFault::Unmet(Unmet::Locked),
+            ..
+        })
+    )
+}

@@ -1,0 +1,25 @@
+//! Fills a bucket from another S3 store, and serves its clients meanwhile (rules M1 to M8).
+//!
+//! | file | does |
+//! |---|---|
+//! | `source.rs`, `source_object.rs`, `source_listing.rs` | ask the source, and read its answers |
+//! | `body.rs`, `part_notes.rs` | store and check a body, and continue a large one after a crash |
+//! | `copy.rs` | makes one key equal to the source's, by the plan of `holdfast_core::import` |
+//! | `pass.rs` | walks both listings, and copies the keys that differ |
+//! | `serve.rs`, `serve_listing.rs` | answer clients from the source, or copy their key first |
+//! | `state.rs` | stores an operator's orders and the progress |
+//!
+//! `jobs/import.rs` runs the passes, and `admin/imports.rs` begins and finishes an import.
+//!
+//! **Invariant**: Holdfast never writes to the source.
+
+mod body;
+pub(crate) mod copy;
+mod part_notes;
+pub(crate) mod pass;
+pub(crate) mod serve;
+pub(crate) mod serve_listing;
+pub(crate) mod source;
+mod source_listing;
+mod source_object;
+pub mod state;

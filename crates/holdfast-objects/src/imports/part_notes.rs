@@ -1,0 +1,128 @@
+//! Notes of the stored parts of a large object, so that any node can continue its copy at the next part.
+//!
+//! **Invariant**: the notes are deleted before the object is committed. A note that outlived its object could name
+//! chunks that garbage collection has removed (rule D10).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::import::VersionSummary;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_node::clock::unix_ms;
+use serde::{Deserialize, Serialize};
+
+use super::source::{ImportError, ImportResult};
+use super::state::{delete_entry, entry_keys, import_bucket, read_entry, write_entry};
+use crate::attributes::StoredHeaders;
+use crate::backend::Backend;
+use crate::encryption::object_key::BodyKey;
+use crate::records::RecordRef;
+use crate::records::side_records::CONTENDED;
+
+/// An object with fewer parts is simply copied again.
+const NOTED_PARTS_MIN: u16 = 9;
+/// A noted part is used only if the rest of the object has this long to arrive.
+const TIME_LEFT_MIN_MS: u64 = 24 * 3_600 * 1_000;
+const ENTRIES_AT_ONCE: usize = 16;
+
+/// A part whose chunks are stored.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct StoredPart {
+    pub(super) id: u128,
+    pub(super) number: u16,
+    /// Where it begins in the object.
+    pub(super) offset: u64,
+    pub(super) size: u64,
+    pub(super) md5: String,
+    pub(super) checksums: StoredHeaders,
+    pub(super) commit_deadline_ms: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PartNote {
+    part: StoredPart,
+    /// The headers from which the object's key derives. Empty if it is not encrypted.
+    key_headers: StoredHeaders,
+}
+
+pub(super) struct PartNotes<'a> {
+    backend: &'a Backend,
+    /// `None`: the object has too few parts for notes.
+    bucket: Option<Arc<Bucket>>,
+    prefix: String,
+    loaded: Vec<PartNote>,
+    /// How many notes this copy relies on.
+    count: AtomicUsize,
+}
+
+impl<'a> PartNotes<'a> {
+    pub(super) async fn load(target: RecordRef<'a>, version: &VersionSummary, parts: u16) -> ImportResult<Self> {
+        let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
+        let name = format!("{} {} {}", version.version, version.etag, target.key);
+        let mut notes = Self {
+            backend,
+            bucket: None,
+            prefix: format!("{bucket_id}/parts/{}/", blake3::hash(name.as_bytes())),
+            loaded: Vec::new(),
+            count: AtomicUsize::new(0),
+        };
+        if parts < NOTED_PARTS_MIN {
+            return Ok(notes);
+        }
+        let bucket = import_bucket(backend).await?;
+        for key in entry_keys(backend, &bucket, &notes.prefix).await? {
+            let note: Option<PartNote> = read_entry(backend, &bucket, &key).await?;
+            // Two nodes may have copied at once, each with a key of its own.
+            let is_usable = |note: &PartNote| {
+                note.part.commit_deadline_ms > unix_ms() + TIME_LEFT_MIN_MS
+                    && notes.key_headers().is_none_or(|first| first == note.key_headers)
+            };
+            let usable = note.filter(is_usable);
+            notes.loaded.extend(usable);
+        }
+        notes.bucket = Some(bucket);
+        Ok(notes)
+    }
+
+    /// `None`: no part is stored yet.
+    pub(super) fn key_headers(&self) -> Option<&[(String, String)]> {
+        self.loaded.first().map(|note| &note.key_headers[..])
+    }
+
+    pub(super) fn take_parts(&mut self) -> BTreeMap<u16, StoredPart> {
+        *self.count.get_mut() = self.loaded.len();
+        let parts = self.loaded.drain(..).map(|note| (note.part.number, note.part));
+        parts.collect()
+    }
+
+    pub(super) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> ImportResult<()> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        // A key that hides digests must not have them beside its object (see `BodyKey`).
+        if key.is_some_and(BodyKey::hides_digests) {
+            return Ok(());
+        }
+        let note = PartNote {
+            part: part.clone(),
+            key_headers: key.map(|key| key.headers.clone()).unwrap_or_default(),
+        };
+        write_entry(self.backend, bucket, &format!("{}{}", self.prefix, part.number), &note).await?;
+        self.count.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Deletes the notes. Fails if another copy has done so first, because that one may have committed these parts.
+    pub(super) async fn claim(&self) -> ImportResult<()> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        let keys = entry_keys(self.backend, bucket, &self.prefix).await?;
+        let is_complete = keys.len() >= self.count.load(Ordering::Relaxed);
+        let delete = |key: String| async move { delete_entry(self.backend, bucket, &key).await };
+        let deleted = stream::iter(keys).map(delete).buffer_unordered(ENTRIES_AT_ONCE);
+        deleted.try_collect::<()>().await?;
+        if is_complete {
+            return Ok(());
+        }
+        Err(ImportError::Cluster(CONTENDED))
+    }
+}

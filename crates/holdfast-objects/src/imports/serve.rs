@@ -1,0 +1,260 @@
+//! Answers the clients of a bucket that is being imported. For a key that no client has written here, the source is
+//! right (rule M6).
+//!
+//! A read asks the source, and gets the copy if that is current. Otherwise it gets a record that is made up for it, whose
+//! body is streamed from the source. A write that depends on the object has the key copied first.
+//!
+//! **Weak**: a body that is streamed from the source is not checked, and a missing key does not name its delete marker.
+
+use std::ops::Range;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, stream};
+use holdfast_core::import::{Authority, HeldVersion, authority};
+use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::content::{BodyForm, Content, DATE_HEADER, SiblingKind, StoredBody};
+use holdfast_core::types::ids::{ActorId, RequestId, Tick, VersionId};
+use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE, imported_dot, tick_of_date};
+use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::wire::format::encoded::EncodedRecord;
+use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
+use holdfast_s3::encoding::headers::value;
+use holdfast_s3::error::ErrorCode::SlowDown;
+use holdfast_s3::model::object_headers;
+use http::header::CONTENT_RANGE;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::body::offset_and_size;
+use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
+use super::source::{ImportError, ImportResult, Source};
+use super::source_object::{SourceVersion, id_at_source};
+use crate::attributes::StoredHeaders;
+use crate::error::BackendResult;
+use crate::records::RecordRef;
+
+/// How long a request waits for the source, or for the copy of its key. SDKs wait longer for an answer.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+
+pub(super) async fn in_time<T>(asked: impl Future<Output = ImportResult<T>>) -> BackendResult<T> {
+    let late = |_| ImportError::Unreachable(format!("no answer within {} s", WAIT_MAX.as_secs()));
+    Ok(timeout(WAIT_MAX, asked).await.map_err(late)??)
+}
+
+/// The record that a copy of this version would have, without its body.
+pub(super) fn record_at_source(
+    theirs: &SourceVersion,
+    tick: Tick,
+    mut headers: StoredHeaders,
+    request: Option<RequestId>,
+) -> Record {
+    let summary = &theirs.summary;
+    object_headers::set(&mut headers, DATE_HEADER, summary.date_ms.to_string());
+    let imported = ImportedVersion {
+        version: summary.version,
+        tick,
+        date_ms: summary.date_ms,
+        value: ImportedValue::Object {
+            etag: summary.etag.clone(),
+            headers: Vec::new(),
+            body: StoredBody::Inline(Bytes::new()),
+        },
+    };
+    let sibling = Sibling {
+        dot: imported_dot(ActorId(0), tick),
+        request: request.unwrap_or_else(|| imported.sibling_request()),
+        content: Content {
+            kind: if summary.is_marker {
+                SiblingKind::Marker
+            } else {
+                SiblingKind::Value
+            },
+            size: summary.size,
+            etag: summary.etag.clone(),
+            headers,
+            ..Content::deletion()
+        },
+    };
+    Record::of_version(summary.version, sibling)
+}
+
+/// Whether the bytes of a sibling that a client has read are only at the source.
+pub(crate) fn is_at_source(sibling: &Sibling) -> bool {
+    sibling.content.body == BodyForm::Empty && sibling.content.size > 0
+}
+
+impl RecordRef<'_> {
+    /// Reads the record that a client must see.
+    pub(crate) async fn read_for_client(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        if self.bucket.settings.has_source() {
+            // The box keeps this rarely used future from enlarging the future of every read.
+            return Box::pin(self.read_beside_source(r, bodies)).await;
+        }
+        self.read(r, bodies).await
+    }
+
+    async fn read_beside_source(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        let mut got = self.read(r, bodies).await?;
+        match self.authority(&got.record) {
+            Authority::Cluster => {}
+            Authority::ClusterAfterCopy => {
+                self.copy_and_wait(Inspected::None).await?;
+                got = self.read(r, bodies).await?;
+            }
+            Authority::Source => {
+                if let Some(record) = in_time(self.differing_record(&got.record)).await? {
+                    (got.record, got.bodies) = (record, Vec::new());
+                }
+            }
+        }
+        Ok(got)
+    }
+
+    fn authority(self, record: &Record) -> Authority {
+        match self.version {
+            Some(_) if record.tick_max() >= LINE => Authority::Cluster,
+            Some(_) => Authority::Source,
+            None => authority(record, self.bucket.settings.versioning.has_versions()),
+        }
+    }
+
+    /// What the source has, unless the record here is a current copy of it.
+    async fn differing_record(self, own: &Record) -> ImportResult<Option<Record>> {
+        let source = Source::of(self.backend, self.bucket).await?;
+        let id = match (self.version, own.visible()) {
+            (None, _) => None,
+            (Some(version), Some(sibling)) => Some(id_at_source(version, &sibling.content)),
+            // The id here is a hash, so only a listing can tell the source's.
+            (Some(version), None) => {
+                let mut listed = source.list_key(self.key).await?.into_iter();
+                match listed.find(|theirs| theirs.summary.version == version) {
+                    Some(marker) if marker.summary.is_marker => {
+                        let tick = tick_of_date(marker.summary.date_ms);
+                        return Ok(Some(record_at_source(&marker, tick, marker.id_header(), None)));
+                    }
+                    Some(theirs) => Some(theirs.id),
+                    None => return Ok(Some(Record::new())),
+                }
+            }
+        };
+        let Some(theirs) = source.head(self.key, id.as_deref()).await? else {
+            return Ok(own.visible().map(|_| Record::new()));
+        };
+        let summary = &theirs.version.summary;
+        let is_same = HeldVersion::of(&EncodedRecord::of(own)).is_some_and(|held| held.summary.is_same(summary));
+        let same = own.visible().filter(|_| is_same);
+        let can_lock = self.bucket.settings.versioning == Versioning::Locked && !summary.version.is_null();
+        if same.is_some_and(|own| {
+            theirs.has_metadata_of(&own.content) && amendments(&theirs, &own.content, can_lock).is_empty()
+        }) {
+            return Ok(None);
+        }
+        if !self.backend.imports.is_copying(self.bucket.settings.id, self.key) {
+            // A read removes nothing, or clients would erase the copies of a source whose disk is not mounted.
+            drop(self.spawn_copy(Inspected::One(summary.version), 0));
+        }
+        let mut headers = theirs.stored_headers(can_lock)?;
+        for header in AmendedHeader::ALL {
+            if let Some(own) = same.filter(|own| own.content.is_amended_by_client(header)) {
+                headers.retain(|(name, _)| name != header.name());
+                if let Some(value) = own.content.header(header.name()) {
+                    object_headers::set(&mut headers, header.name(), value.to_owned());
+                }
+            }
+        }
+        let (tick, request) = (tick_of_date(summary.date_ms), same.map(|own| own.request));
+        Ok(Some(record_at_source(&theirs.version, tick, headers, request)))
+    }
+
+    /// Copies the key, for a request whose outcome depends on a version that no client has written here.
+    pub(crate) async fn copy_first(self) -> BackendResult<()> {
+        if !self.bucket.settings.has_source() {
+            return Ok(());
+        }
+        Box::pin(async {
+            let record = self.read(None, WantedBodies::None).await?.record;
+            if self.authority(&record) == Authority::Cluster {
+                return Ok(());
+            }
+            self.copy_and_wait(Inspected::One(self.version.unwrap_or(record.version())))
+                .await
+        })
+        .await
+    }
+
+    /// The copy goes on if the wait ends first, so a retry of the request finds it done.
+    async fn copy_and_wait(self, inspected: Inspected) -> BackendResult<()> {
+        let slow = || SlowDown.because("The bucket is being imported, and this key is being copied. Please try again.");
+        let copy = self.spawn_copy(inspected, u64::MAX).ok_or_else(slow)?;
+        Ok(timeout(WAIT_MAX, copy)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(slow)??)
+    }
+
+    /// `None`: too many copies for clients are under way. A pass will reach the key.
+    fn spawn_copy(self, inspected: Inspected, deletion_budget: u64) -> Option<JoinHandle<ImportResult<()>>> {
+        let (backend, turn) = self.backend.imports.admit_copy(deletion_budget > 0)?;
+        let (bucket, key) = (self.bucket.clone(), self.key.to_owned());
+        Some(tokio::spawn(async move {
+            let _turn = turn;
+            let target = RecordRef::new(&backend, &bucket, &key);
+            target.copy_now(inspected, deletion_budget).await.map(drop)
+        }))
+    }
+
+    /// Copies the key once, outside of any pass.
+    pub(crate) async fn copy_now(self, inspected: Inspected, deletion_budget: u64) -> ImportResult<CopyOutcome> {
+        let _turn = self.backend.imports.lock_key(self.bucket.settings.id, self.key).await;
+        let copy = KeyCopy {
+            source: Source::of(self.backend, self.bucket).await?,
+            target: self,
+            inspected,
+            deletion_budget: &AtomicU64::new(deletion_budget),
+            bytes_read: &AtomicU64::new(0),
+        };
+        let mut outcome = CopyOutcome::default();
+        copy.run(None, None, &mut outcome).await?;
+        Ok(outcome)
+    }
+
+    /// Streams a range of a version that [`is_at_source`].
+    pub(crate) async fn stream_from_source(
+        self,
+        (version, sibling): (VersionId, &Sibling),
+        range: Range<u64>,
+    ) -> BackendResult<BoxStream<'static, Result<Bytes, ReadFault>>> {
+        if range.is_empty() {
+            return Ok(stream::empty().boxed());
+        }
+        let content = &sibling.content;
+        let response = in_time(async {
+            let source = Source::of(self.backend, self.bucket).await?;
+            let mut call = source.same_object_call(self.key, &id_at_source(version, content), &content.etag);
+            if range != (0..content.size) {
+                call.headers
+                    .push(("range", format!("bytes={}-{}", range.start, range.end - 1)));
+            }
+            let response = source.send(&call).await?;
+            let sent = value(response.headers(), CONTENT_RANGE).and_then(|sent| offset_and_size(&sent));
+            if sent.unwrap_or((0, content.size)) != (range.start, range.end - range.start) {
+                return Err(ImportError::BadAnswer("sends another range than was asked for".into()));
+            }
+            Ok(response)
+        });
+        let pieces = stream::try_unfold(response.await?, |mut response| async {
+            let broken = ReadFault::TimedOut { needed: 1, answered: 0 };
+            Ok(response
+                .chunk()
+                .await
+                .map_err(|_| broken)?
+                .map(|piece| (piece, response)))
+        });
+        Ok(pieces.boxed())
+    }
+}
