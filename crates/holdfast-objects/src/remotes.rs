@@ -221,7 +221,7 @@ pub fn no_such_remote(name: &str) -> RequestError {
 }
 
 /// Commands take `NAME:BUCKET/KEY`, so a name must not look like an option or a path.
-fn is_remote_name(name: &str) -> bool {
+pub fn is_remote_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name

@@ -164,6 +164,9 @@ fn unescape(text: &str) -> String {
         .replace("&gt;", ">")
         .replace("&quot;", "\"")
         .replace("&apos;", "'")
+        // Stores that are written in Go escape quotes by number.
+        .replace("&#34;", "\"")
+        .replace("&#39;", "'")
         .replace("&amp;", "&")
 }
 

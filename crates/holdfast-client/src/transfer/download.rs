@@ -3,6 +3,9 @@
 //! The bytes go to a temporary file, are checked against the object's CRC64-NVME if it has one, and
 //! synced. Only then does the file get its name. If the connection breaks, another node continues
 //! from the same byte of the same version (`If-Match`).
+//!
+//! A body from a remote that has no CRC64-NVME is checked against its ETag. If that differs, it is read again, and
+//! two equal reads are accepted (rule M8).
 
 use std::path::{Path, PathBuf};
 
@@ -15,6 +18,7 @@ use crate::connection::error_chain;
 use crate::error::{Error, ErrorKind};
 use crate::random::random_bytes;
 use crate::s3::{Method, S3Client, S3Request};
+use crate::transfer::etag_check::EtagCheck;
 use crate::transfer::mtime;
 use crate::transfer::output_target;
 use crate::transfer::progress::Progress;
@@ -25,7 +29,7 @@ const RESUMES_MAX: u32 = 5;
 
 /// Copies an object into a file, which appears only when it is complete.
 pub async fn to_file(s3: &S3Client, from: &HfUri, path: &Path, progress: &Progress) -> Result<TransferStats, Error> {
-    let response = open(s3, from, None).await?;
+    let (response, check) = open_checked(s3, from).await?;
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         std::fs::create_dir_all(parent)
             .map_err(|error| Error::io(format!("{} cannot be created", parent.display()), &error))?;
@@ -38,7 +42,7 @@ pub async fn to_file(s3: &S3Client, from: &HfUri, path: &Path, progress: &Progre
         .await;
     let mut file = opened.map_err(|error| Error::io(format!("{} cannot be written", partial.display()), &error))?;
     output_target::keep_mode(&file, path);
-    let done = match stream(s3, from, response, &mut file, progress).await {
+    let done = match stream(s3, from, response, check, &mut file, progress).await {
         Ok(moved) => file
             .sync_all()
             .await
@@ -60,17 +64,26 @@ pub async fn to_writer<W: AsyncWrite + Unpin>(
     to: &mut W,
     progress: &Progress,
 ) -> Result<TransferStats, Error> {
-    let response = open(s3, from, None).await?;
-    stream(s3, from, response, to, progress).await
+    let (response, check) = open_checked(s3, from).await?;
+    stream(s3, from, response, check, to, progress).await
 }
 
 /// Where to continue, and with which version.
-struct ResumePoint<'a> {
+pub(super) struct ResumePoint<'a> {
     at: u64,
     etag: &'a str,
 }
 
-async fn open(s3: &S3Client, from: &HfUri, resume: Option<ResumePoint<'_>>) -> Result<Response, Error> {
+async fn open_checked(s3: &S3Client, from: &HfUri) -> Result<(Response, Option<EtagCheck>), Error> {
+    let response = open(s3, from, None).await?;
+    if s3.remote().is_none() || ExpectedBody::of(&response).crc.is_some() {
+        return Ok((response, None));
+    }
+    let check = EtagCheck::of(s3, from, &response).await;
+    Ok((response, check))
+}
+
+pub(super) async fn open(s3: &S3Client, from: &HfUri, resume: Option<ResumePoint<'_>>) -> Result<Response, Error> {
     let mut call = S3Request::version(Method::Get, from)?.header("x-amz-checksum-mode", "ENABLED");
     if let Some(resume) = resume {
         call = call
@@ -80,15 +93,56 @@ async fn open(s3: &S3Client, from: &HfUri, resume: Option<ResumePoint<'_>>) -> R
     s3.send(call).await
 }
 
-async fn stream<W: AsyncWrite + Unpin>(
+/// Writes the body of `response`, and checks it.
+pub(super) async fn stream<W: AsyncWrite + Unpin>(
     s3: &S3Client,
     from: &HfUri,
-    mut response: Response,
+    response: Response,
+    check: Option<EtagCheck>,
     to: &mut W,
     progress: &Progress,
 ) -> Result<TransferStats, Error> {
     let expected = ExpectedBody::of(&response);
     progress.expect(expected.bytes);
+    let mut check = check.filter(|_| expected.crc.is_none());
+    let (bytes, crc) = receive(s3, from, response, check.as_mut(), to, progress).await?;
+    expected
+        .check(&s3.name_of(from), bytes, crc)
+        .map_err(|error| s3.blame(error))?;
+    let checked = match check.map(EtagCheck::matches) {
+        Some(true) => "etag",
+        Some(false) => {
+            let again = open(s3, from, None).await?;
+            if receive(s3, from, again, None, &mut tokio::io::sink(), &Progress::default()).await? != (bytes, crc) {
+                return Err(Error::new(
+                    format!(
+                        "{} was damaged on the way: it does not match its ETag, and two reads differ",
+                        s3.name_of(from)
+                    ),
+                    "try again; if it happens again, check that store and the network",
+                ));
+            }
+            "two reads"
+        }
+        None if expected.crc.is_some() => "crc64nvme",
+        None => "length",
+    };
+    Ok(TransferStats {
+        mtime: expected.mtime,
+        ..TransferStats::through_one(bytes, checked)
+    })
+}
+
+/// Writes a body, and resumes it if it breaks off. Returns its length and its CRC64-NVME.
+async fn receive<W: AsyncWrite + Unpin>(
+    s3: &S3Client,
+    from: &HfUri,
+    mut response: Response,
+    mut check: Option<&mut EtagCheck>,
+    to: &mut W,
+    progress: &Progress,
+) -> Result<(u64, u64), Error> {
+    let (expected, name) = (ExpectedBody::of(&response), s3.name_of(from));
     let mut crc = Digest::new(CrcAlgorithm::Crc64Nvme);
     let mut written = 0_u64;
     let mut resumes = 0;
@@ -97,6 +151,9 @@ async fn stream<W: AsyncWrite + Unpin>(
             match response.chunk().await {
                 Ok(Some(bytes)) => {
                     crc.update(&bytes);
+                    if let Some(check) = &mut check {
+                        check.update(&bytes);
+                    }
                     to.write_all(&bytes).await.map_err(|error| write_failed(&error))?;
                     written += bytes.len() as u64;
                     progress.advance(bytes.len() as u64);
@@ -106,28 +163,25 @@ async fn stream<W: AsyncWrite + Unpin>(
                 }
                 Ok(None) => {
                     to.flush().await.map_err(|error| write_failed(&error))?;
-                    let bytes = expected.check(from, written, crc.finalize())?;
-                    let checked = if expected.crc.is_some() { "crc64nvme" } else { "length" };
-                    return Ok(TransferStats {
-                        mtime: expected.mtime,
-                        ..TransferStats::through_one(bytes, checked)
-                    });
+                    return Ok((written, crc.finalize()));
                 }
                 Err(error) => break error_chain(&error.without_url()),
             }
         };
         resumes += 1;
         let Some(etag) = expected.etag.as_deref().filter(|_| resumes <= RESUMES_MAX) else {
-            return Err(Error::new(
-                format!("the download of {from} broke off after {written} bytes: {cause}"),
-                "check with `holdfast cluster status` which nodes are down, and try again",
-            )
-            .kind(ErrorKind::Unavailable));
+            return Err(s3.blame(
+                Error::new(
+                    format!("the download of {name} broke off after {written} bytes: {cause}"),
+                    "check with `holdfast cluster status` which nodes are down, and try again",
+                )
+                .kind(ErrorKind::Unavailable),
+            ));
         };
         response = open(s3, from, Some(ResumePoint { at: written, etag })).await?;
         if written > 0 && response.status().as_u16() != 206 {
             return Err(Error::new(
-                format!("the download of {from} broke off and cannot be continued"),
+                format!("the download of {name} broke off and cannot be continued"),
                 "try again",
             ));
         }
@@ -161,7 +215,7 @@ impl ExpectedBody {
         }
     }
 
-    fn check(&self, from: &HfUri, written: u64, crc: u64) -> Result<u64, Error> {
+    fn check(&self, from: &str, written: u64, crc: u64) -> Result<u64, Error> {
         match &self.crc {
             Some(expected) if *expected != crc_base64(crc) => Err(Error::new(
                 format!(
@@ -213,17 +267,17 @@ mod tests {
 
     #[test]
     fn a_wrong_checksum_is_told() {
-        let from = HfUri::new("b", "k");
+        let from = "hf://b/k";
         let expected = ExpectedBody {
             bytes: Some(9),
             etag: None,
             mtime: None,
             crc: Some("rosUhgp5mIg=".to_owned()),
         };
-        assert_eq!(expected.check(&from, 9, 0xae8b_1486_0a79_9888), Ok(9));
+        assert_eq!(expected.check(from, 9, 0xae8b_1486_0a79_9888), Ok(9));
         assert!(
             expected
-                .check(&from, 9, 1)
+                .check(from, 9, 1)
                 .expect_err("differs")
                 .message
                 .contains("damaged")

@@ -1,11 +1,14 @@
 //! Moves files into and out of the cluster. A large file moves straight to or from the nodes that
-//! hold it, if they can be reached, and otherwise through one node.
+//! hold it, if they can be reached, and otherwise through one node. The same calls serve a remote, which is another
+//! S3 store, and `relay` copies between two stores.
 
 mod direct;
 mod download;
+mod etag_check;
 pub mod mtime;
 mod output_target;
 mod progress;
+mod relay;
 mod stats;
 mod upload;
 
@@ -96,10 +99,23 @@ impl TransferClient {
                 "copy it again when no program writes to it",
             )
             .changes(Changes::Partial(format!(
-                "{to} has parts of the old and of the new content"
+                "{} has parts of the old and of the new content",
+                self.s3.name_of(to)
             ))));
         }
-        Ok(TransferStats::through_one(uploaded.bytes, "crc64nvme"))
+        Ok(TransferStats::through_one(uploaded.bytes, self.s3.upload_checksum()))
+    }
+
+    /// Copies an object of another store into this one, with its metadata and tags.
+    pub async fn relay(
+        &self,
+        source: &S3Client,
+        from: &HfUri,
+        to: &HfUri,
+        progress: &Progress,
+    ) -> Result<TransferStats, Error> {
+        to.object()?;
+        relay::copy(source, from, &self.uploader(progress), to, self.content_type.as_deref()).await
     }
 
     /// Copies an object into a file. `known`: what a listing has said about the object.

@@ -2,8 +2,8 @@
 //! upload.
 //!
 //! The source is read once and in order, so it may be a pipe. At most `parallel` parts are in
-//! memory. The node checks the CRC64-NVME of each part. A failed upload is aborted. If the process
-//! is killed, an open upload is left, which is not visible in the bucket.
+//! memory. The node checks the CRC64-NVME of each part, and a remote its MD5. A failed upload is aborted.
+//! If the process is killed, an open upload is left, which is not visible in the bucket.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::checksum::{CRC_HEADER, crc_text};
+use crate::checksum::CRC_HEADER;
 use crate::error::{Changes, Error};
 use crate::s3::response::{body_text, check_document, element, etag_of, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
@@ -42,14 +42,26 @@ pub struct ObjectMetadata<'a> {
 }
 
 impl ObjectMetadata<'_> {
-    fn add_to<'c>(&self, mut call: S3Request<'c>) -> S3Request<'c> {
-        if let Some(content_type) = self.content_type {
-            call = call.header("content-type", content_type);
-        }
-        if let Some(mtime) = self.mtime.filter(|mtime| !mtime.is_empty()) {
-            call = call.header(mtime::HEADER, mtime);
-        }
-        call
+    fn headers(&self) -> Vec<(String, String)> {
+        let mtime = self.mtime.filter(|mtime| !mtime.is_empty());
+        let headers = [("content-type", self.content_type), (mtime::HEADER, mtime)].into_iter();
+        let given = headers.filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        given.collect()
+    }
+}
+
+/// How a body is cut into parts.
+pub(super) struct PartLengths {
+    /// The expected length of the body, if it is known.
+    pub(super) size: Option<u64>,
+    /// The lengths of the first parts. Those of further parts follow from `size`.
+    pub(super) given: Vec<u64>,
+}
+
+impl PartLengths {
+    fn of_part(&self, index: u64) -> u64 {
+        let given = usize::try_from(index).ok().and_then(|index| self.given.get(index));
+        given.copied().unwrap_or_else(|| part_bytes(index, self.size))
     }
 }
 
@@ -70,17 +82,32 @@ impl Uploader {
         to: &HfUri,
         about: &ObjectMetadata<'_>,
     ) -> Result<UploadedObject, Error> {
+        let lengths = PartLengths {
+            size,
+            given: Vec::new(),
+        };
+        self.upload_with(source, &lengths, to, &about.headers()).await
+    }
+
+    /// Like [`Self::upload`], with any headers for the object.
+    pub(super) async fn upload_with<R: AsyncRead + Unpin>(
+        &self,
+        source: &mut R,
+        lengths: &PartLengths,
+        to: &HfUri,
+        about: &[(String, String)],
+    ) -> Result<UploadedObject, Error> {
         let slot = self.acquire_slot().await;
-        let first = read_part(source, part_bytes(0, size))
+        let first = read_part(source, lengths.of_part(0))
             .await
             .map_err(|error| read_failed(&error))?;
-        let fits_one_part = (first.len() as u64) < part_bytes(0, size);
+        let fits_one_part = (first.len() as u64) < lengths.of_part(0);
         let uploaded = if fits_one_part {
             self.put_whole(first, to, about).await
         } else {
-            self.put_parts(first, source, size, to, about, slot).await
+            self.put_parts(first, source, lengths, to, about, slot).await
         }?;
-        match size {
+        match lengths.size {
             // The object holds what was read, but the user should know that it may be inconsistent.
             Some(size) if size != uploaded.bytes => Err(Error::new(
                 format!(
@@ -89,15 +116,18 @@ impl Uploader {
                 ),
                 "copy it again when no program writes to it",
             )
-            .changes(Changes::Partial(format!("{to} has the content that was read")))),
+            .changes(Changes::Partial(format!(
+                "{} has the content that was read",
+                self.s3.name_of(to)
+            )))),
             _ => Ok(uploaded),
         }
     }
 
-    async fn put_whole(&self, body: Bytes, to: &HfUri, about: &ObjectMetadata<'_>) -> Result<UploadedObject, Error> {
+    async fn put_whole(&self, body: Bytes, to: &HfUri, about: &[(String, String)]) -> Result<UploadedObject, Error> {
         let bytes = body.len() as u64;
-        let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header(CRC_HEADER, crc_text(&body));
-        let response = self.s3.send(about.add_to(call).body(body)).await?;
+        let call = S3Request::object(Method::Put, &to.bucket, to.object()?);
+        let response = self.s3.send_with(self.s3.with_checked_body(call, body), about).await?;
         self.progress.advance(bytes);
         Ok(UploadedObject {
             bytes,
@@ -109,13 +139,13 @@ impl Uploader {
         &self,
         first: Bytes,
         source: &mut R,
-        size: Option<u64>,
+        lengths: &PartLengths,
         to: &HfUri,
-        about: &ObjectMetadata<'_>,
+        about: &[(String, String)],
         slot: tokio::sync::OwnedSemaphorePermit,
     ) -> Result<UploadedObject, Error> {
-        let id = self.begin(to, about, size).await?;
-        let done = self.send_parts(first, source, size, to, &id, slot).await;
+        let id = self.begin_with(to, about, lengths.size).await?;
+        let done = self.send_parts(first, source, lengths, to, &id, slot).await;
         let failure = match done {
             Ok((etags, bytes)) => match self.complete(to, &id, &etags, None).await {
                 Ok(etag) => return Ok(UploadedObject { bytes, etag }),
@@ -132,16 +162,20 @@ impl Uploader {
 
     /// Begins a multipart upload, and returns its id. The server refuses a `size` that a quota has no room for.
     pub async fn begin(&self, to: &HfUri, about: &ObjectMetadata<'_>, size: Option<u64>) -> Result<String, Error> {
-        let mut call = S3Request::object(Method::Post, &to.bucket, to.object()?)
-            .query("uploads", "")
-            .header("x-amz-checksum-algorithm", "CRC64NVME")
-            .header("x-amz-checksum-type", "FULL_OBJECT");
-        if let Some(size) = size {
-            call = call.header(SIZE_HEADER, size.to_string());
+        self.begin_with(to, &about.headers(), size).await
+    }
+
+    async fn begin_with(&self, to: &HfUri, about: &[(String, String)], size: Option<u64>) -> Result<String, Error> {
+        let mut call = S3Request::object(Method::Post, &to.bucket, to.object()?).query("uploads", "");
+        if self.s3.remote().is_none() {
+            call = call
+                .header("x-amz-checksum-algorithm", "CRC64NVME")
+                .header("x-amz-checksum-type", "FULL_OBJECT");
+            call.headers.extend(size.map(|size| (SIZE_HEADER, size.to_string())));
         }
-        let text = body_text(self.s3.send(about.add_to(call)).await?, "the beginning of the upload").await?;
+        let text = body_text(self.s3.send_with(call, about).await?, "the beginning of the upload").await?;
         let created = CreateMultipartUpload::parse_response(&text)
-            .map_err(|error| unreadable("the beginning of the upload", error))?;
+            .map_err(|error| self.s3.blame(unreadable("the beginning of the upload", error)))?;
         Ok(created.upload_id().to_owned())
     }
 
@@ -149,7 +183,7 @@ impl Uploader {
         &self,
         first: Bytes,
         source: &mut R,
-        size: Option<u64>,
+        lengths: &PartLengths,
         to: &HfUri,
         id: &str,
         slot: tokio::sync::OwnedSemaphorePermit,
@@ -175,7 +209,7 @@ impl Uploader {
                 record_part(&mut etags, done)?;
             }
             let slot = self.acquire_slot().await;
-            let body = read_part(source, part_bytes(number, size))
+            let body = read_part(source, lengths.of_part(number))
                 .await
                 .map_err(|error| read_failed(&error))?;
             if !body.is_empty() {
@@ -192,10 +226,8 @@ impl Uploader {
         let bytes = body.len() as u64;
         let call = S3Request::object(Method::Put, &to.bucket, &to.key)
             .query("partNumber", number.to_string())
-            .query("uploadId", id)
-            .header(CRC_HEADER, crc_text(&body))
-            .body(body);
-        let response = self.s3.send(call).await?;
+            .query("uploadId", id);
+        let response = self.s3.send(self.s3.with_checked_body(call, body)).await?;
         let etag = etag_of(&response).ok_or_else(|| unreadable("a part", "it has no ETag"))?;
         self.progress.advance(bytes);
         Ok(etag)
@@ -212,7 +244,10 @@ impl Uploader {
             call = call.header(CRC_HEADER, crc);
         }
         let text = body_text(self.s3.send(call).await?, "the completion of the upload").await?;
-        check_document(&text, &format!("the upload to {to} cannot be completed"))?;
+        check_document(
+            &text,
+            &format!("the upload to {} cannot be completed", self.s3.name_of(to)),
+        )?;
         let etag =
             element(&text, "ETag").ok_or_else(|| unreadable("the completion of the upload", "it has no ETag"))?;
         Ok(etag.trim_matches('"').to_owned())

@@ -184,6 +184,21 @@ impl RestUrlArgs {
         Ok(RestClient::new(&self.endpoints(s3)?, key)?)
     }
 
+    /// For routes that only operators may call. It signs with the admin token, if the environment has one.
+    pub fn operator_client(&self, s3: &S3Args) -> Result<RestClient, Failure> {
+        let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
+        let token = match (variable("HOLDFAST_ADMIN_TOKEN_FILE"), variable("HOLDFAST_ADMIN_TOKEN")) {
+            (Some(path), _) => secret_file::read(path.as_ref())?,
+            // The environment of a node may still hold a token that was replaced. Its root key is current.
+            (None, Some(token)) if LocalNode::in_environment().is_none() => token,
+            _ => return self.client(s3),
+        };
+        Ok(RestClient::new(
+            &self.endpoints(s3)?,
+            Authentication::AdminToken(token),
+        )?)
+    }
+
     /// For requests that take as long as a copy of an object.
     pub fn client_without_timeout(&self, s3: &S3Args) -> Result<RestClient, Failure> {
         let key = Authentication::AccessKey(s3.credentials()?);

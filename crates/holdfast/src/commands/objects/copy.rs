@@ -1,4 +1,4 @@
-//! `cp`: copies objects and trees into, out of and within the cluster.
+//! `cp`: copies objects and trees into, out of and within the cluster and its remotes.
 //!
 //! A recursive copy keeps the paths below the source: `cp -r photos hf://b/2026` stores
 //! `photos/a/kelp.jpg` as `2026/a/kelp.jpg`. `--parallel` limits the requests at a time, and so the
@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use holdfast_client::s3::S3Client;
-use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferClient, TransferStats};
+use holdfast_client::HfUri;
+use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
-use holdfast_client::{ErrorKind, HfUri};
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
@@ -19,21 +18,23 @@ use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;
 use crate::commands::moment::{self, Moment};
 use crate::commands::objects::conditions::ConditionArgs;
+use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, file_size, join_key, key_of, path_below, walk};
-use crate::commands::objects::transfers::{self, DirectArgs, download_failed, stats_json, to_stdout, transfer_client};
+use crate::commands::objects::single_copy::{Copied, copy_object_to, download_file, upload_file};
+use crate::commands::objects::transfers::{self, DirectArgs, stats_json, to_stdout};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
 use crate::failure::Failure;
 use crate::terminal::print::Printer;
 use crate::terminal::progress::{ProgressBars, TransferBar};
 
-/// Copy files to, from and within the cluster
+/// Copy files to, from and within the cluster, or other S3 stores
 #[derive(Args, Debug)]
 pub struct CpArgs {
-    /// Source: a path, hf://BUCKET/KEY, or - for standard input
+    /// Source: a path, hf://BUCKET/KEY, REMOTE:BUCKET/KEY, or - for standard input
     pub from: PathOrUri,
-    /// Target: a path, hf://BUCKET/KEY, or - for standard output. With a / at the end, the copy
-    /// keeps its name
+    /// Target: a path, hf://BUCKET/KEY, REMOTE:BUCKET/KEY, or - for standard output. With a / at the
+    /// end, the copy keeps its name
     pub to: PathOrUri,
     /// Copy everything below a directory or prefix
     #[arg(short, long)]
@@ -44,7 +45,7 @@ pub struct CpArgs {
     /// Copy the source as it was at this time, such as "2 hours ago" or "2026-03-01 14:30" (UTC)
     #[arg(long, value_name = "TIME", value_parser = moment::past)]
     pub at: Option<Moment>,
-    /// Requests at a time. Each needs 4 to 8 MiB of memory
+    /// Requests at a time. Each needs 4 to 8 MiB of memory, and up to 64 MiB between two stores
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub parallel: u32,
     /// Content-Type to store. Without it, guessed from the name
@@ -62,55 +63,62 @@ pub struct CpArgs {
 }
 
 struct Copier {
-    transfer: TransferClient,
+    stores: Stores,
     viewpoint: Viewpoint,
     quiet: bool,
     out: Printer,
 }
 
-struct Copied {
-    from: String,
-    to: String,
-    moved: TransferStats,
-}
-
 /// Runs `cp`.
 pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
+    let ends = Ends::find(cp.from, cp.to, &cp.s3, &cp.direct).await?;
     let mut copier = Copier {
-        transfer: transfer_client(&cp.s3, &cp.direct, cp.parallel)?,
+        stores: ends.stores(&cp.s3, &cp.direct, cp.parallel)?,
         viewpoint: Viewpoint::new(cp.at, &cp.direct.rest, &cp.s3)?,
         quiet: cp.quiet,
         out: Printer::for_changes(json),
     };
-    copier.transfer.content_type = cp.content_type.map(Arc::from);
+    copier.stores.transfer.content_type = cp.content_type.map(Arc::from);
     let conditions = cp.conditions.into_headers();
     if !conditions.is_empty() {
-        if !matches!(cp.to, PathOrUri::Uri(_)) {
+        if !matches!(ends.to, PathOrUri::Uri(_)) || ends.to_remote.is_some() {
             return Err(Failure::usage(
                 "a condition needs a target in the cluster",
                 "omit --if-match and --if-none-match",
             ));
         }
-        copier.transfer.s3 = Arc::new(cp.s3.client()?.with_conditions(conditions));
+        copier.stores.transfer.s3 = Arc::new(cp.s3.client()?.with_conditions(conditions));
     }
-    let from = match cp.from {
-        PathOrUri::Uri(from) if cp.recursive && cp.to != PathOrUri::Stdio => PathOrUri::Uri(from),
-        PathOrUri::Uri(from) => PathOrUri::Uri(copier.viewpoint.find(from.with_version(cp.version_id)).await?),
+    let is_in_cluster = ends.from_remote.is_none();
+    let from = match ends.from {
+        PathOrUri::Uri(from) if is_in_cluster && cp.recursive && ends.to != PathOrUri::Stdio => PathOrUri::Uri(from),
+        PathOrUri::Uri(from) if is_in_cluster => {
+            PathOrUri::Uri(copier.viewpoint.find(from.with_version(cp.version_id)).await?)
+        }
         _ if cp.at.is_some() || cp.version_id.is_some() => {
             return Err(Failure::usage(
                 "only a source in the cluster has versions",
                 "omit --at and --version-id",
             ));
         }
-        local => local,
+        PathOrUri::Uri(from) if from.key.is_empty() && !cp.recursive => {
+            return Err(Failure::usage(
+                format!(
+                    "{} names a bucket, not an object",
+                    copier.stores.source().name_of(&from)
+                ),
+                "add a key, or -r to copy all objects",
+            ));
+        }
+        other => other,
     };
-    match (from, cp.to, cp.recursive) {
+    match (from, ends.to, cp.recursive) {
         (PathOrUri::Path(from), PathOrUri::Uri(to), false) => copier.put_file(&from, &to).await?,
         (PathOrUri::Path(from), PathOrUri::Uri(to), true) => copier.put_tree(&from, &to).await?,
         (PathOrUri::Stdio, PathOrUri::Uri(to), _) => copier.put_stdin(&to).await?,
         (PathOrUri::Uri(from), PathOrUri::Path(to), false) => copier.get_file(&from, &to).await?,
         (PathOrUri::Uri(from), PathOrUri::Path(to), true) => copier.get_tree(&from, &to).await?,
-        (PathOrUri::Uri(from), PathOrUri::Stdio, _) => return to_stdout(&copier.transfer.s3, &from).await,
+        (PathOrUri::Uri(from), PathOrUri::Stdio, _) => return to_stdout(&copier.stores.transfer.s3, &from).await,
         (PathOrUri::Uri(from), PathOrUri::Uri(to), false) => copier.copy_object(&from, &to).await?,
         (PathOrUri::Uri(from), PathOrUri::Uri(to), true) => copier.copy_tree(&from, &to).await?,
         (PathOrUri::Path(_) | PathOrUri::Stdio, PathOrUri::Path(_) | PathOrUri::Stdio, _) => {
@@ -130,6 +138,16 @@ impl Copier {
 
     fn bars(&self, what: &str, bytes: u64) -> ProgressBars {
         ProgressBars::new(what, bytes, self.quiet || self.out.is_json())
+    }
+
+    fn no_such_prefix(&self, uri: &HfUri) -> Failure {
+        let source = self.stores.source();
+        let mut failure = self.viewpoint.no_such_prefix(uri);
+        if source.remote().is_some() {
+            failure.what = format!("no key begins with {}", source.name_of(uri));
+            failure = failure.with_advice("check the prefix in that store");
+        }
+        failure
     }
 
     fn print_copied(&mut self, copied: &Copied) -> Result<(), Failure> {
@@ -179,7 +197,7 @@ impl Copier {
         )?;
         let size = file_size(from)?;
         let bar = self.bar(&to.key, Some(size));
-        let result = upload_file(self.transfer.clone(), from.to_owned(), to, bar.clone()).await;
+        let result = upload_file(self.stores.transfer.clone(), from.to_owned(), to, bar.clone()).await;
         bar.finish();
         self.print_copied(&result?)
     }
@@ -189,16 +207,16 @@ impl Copier {
         let bar = self.bar(&to.key, None);
         let mut source = tokio::io::stdin();
         let about = ObjectMetadata {
-            content_type: self.transfer.content_type.as_deref(),
+            content_type: self.stores.transfer.content_type.as_deref(),
             mtime: None,
         };
-        let uploader = self.transfer.uploader(&bar.progress());
+        let uploader = self.stores.transfer.uploader(&bar.progress());
         let result = uploader.upload(&mut source, None, to, &about).await;
         bar.finish();
         self.print_copied(&Copied {
             from: "-".to_owned(),
-            to: to.to_string(),
-            moved: TransferStats::through_one(result?.bytes, "crc64nvme"),
+            to: self.stores.target().name_of(to),
+            moved: TransferStats::through_one(result?.bytes, self.stores.target().upload_checksum()),
         })
     }
 
@@ -222,7 +240,7 @@ impl Copier {
             jobs.push((file, to.with_key(key), size));
         }
         let bars = self.bars(&format!("{} files", jobs.len()), total);
-        let (transfer, shown) = (self.transfer.clone(), bars.clone());
+        let (transfer, shown) = (self.stores.transfer.clone(), bars.clone());
         let copy_job = move |(file, to, size): (PathBuf, HfUri, u64)| {
             let bar = shown.file(&to.key, size);
             upload_file(transfer.clone(), file, to, bar)
@@ -244,7 +262,7 @@ impl Copier {
         let into_directory = to.is_dir() || to.as_os_str().to_string_lossy().ends_with('/');
         let to = if into_directory { to.join(name) } else { to.to_owned() };
         let bar = self.bar(&from.key, None);
-        let result = download_file(self.transfer.clone(), from.clone(), to, None, bar.clone()).await;
+        let result = download_file(self.stores.transfer.clone(), from.clone(), to, None, bar.clone()).await;
         bar.finish();
         self.print_copied(&result?)
     }
@@ -257,7 +275,7 @@ impl Copier {
         loop {
             let page = self
                 .viewpoint
-                .list(&self.transfer.s3, &uri, true, after.as_deref())
+                .list(self.stores.source(), &uri, true, after.as_deref())
                 .await?;
             let mut jobs = Vec::new();
             let mut total = 0;
@@ -272,7 +290,7 @@ impl Copier {
                 jobs.push((from.with_key(entry.key).with_version(entry.version), to, wanted));
             }
             let bars = self.bars(&format!("{} objects", jobs.len()), total);
-            let (transfer, shown) = (self.transfer.clone(), bars.clone());
+            let (transfer, shown) = (self.stores.transfer.clone(), bars.clone());
             let copy_job = move |(from, to, wanted): (HfUri, PathBuf, ExpectedObject)| {
                 let bar = shown.file(&from.key, wanted.size);
                 download_file(transfer.clone(), from, to, Some(wanted), bar)
@@ -286,14 +304,19 @@ impl Copier {
             }
         }
         if sum.0 == 0 {
-            return Err(self.viewpoint.no_such_prefix(&uri));
+            return Err(self.no_such_prefix(&uri));
         }
         self.print_summary(sum.0, &sum.1)
     }
 
     async fn copy_object(&mut self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
         let to = with_source_name(to, from.object()?.rsplit('/').next())?;
-        let result = copy_object_to(Arc::clone(&self.transfer.s3), from.clone(), to).await?;
+        let bar = TransferBar::new(
+            &to.key,
+            None,
+            self.quiet || self.out.is_json() || !self.stores.is_relayed(),
+        );
+        let result = copy_object_to(self.stores.clone(), from.clone(), to, bar).await?;
         self.print_copied(&result)
     }
 
@@ -302,9 +325,13 @@ impl Copier {
         // A target inside the source would show up in later pages of the listing. Copying objects onto
         // themselves, to encrypt them, adds no key and is allowed.
         let target = as_folder(&to.key);
-        if from.bucket == to.bucket && target.starts_with(&base) && target != base {
+        if self.stores.is_same_bucket(from, to) && target.starts_with(&base) && target != base {
             return Err(Failure::usage(
-                format!("{to} lies within {from}"),
+                format!(
+                    "{} lies within {}",
+                    self.stores.target().name_of(to),
+                    self.stores.source().name_of(from)
+                ),
                 "copy to another prefix or bucket",
             ));
         }
@@ -314,8 +341,14 @@ impl Copier {
         loop {
             let page = self
                 .viewpoint
-                .list(&self.transfer.s3, &uri, true, after.as_deref())
+                .list(self.stores.source(), &uri, true, after.as_deref())
                 .await?;
+            let bars = if self.stores.is_relayed() {
+                let total = page.entries.iter().map(|entry| entry.size).sum();
+                self.bars(&format!("{} objects", page.entries.len()), total)
+            } else {
+                ProgressBars::hidden()
+            };
             let jobs: Vec<_> = page
                 .entries
                 .into_iter()
@@ -323,15 +356,24 @@ impl Copier {
                     (
                         from.with_key(&entry.key).with_version(entry.version),
                         to.with_key(join_key(&to.key, &entry.key[base.len()..])),
+                        entry.size,
                     )
                 })
                 .collect();
-            let s3 = Arc::clone(&self.transfer.s3);
-            let copy_job = move |(from, to)| copy_object_to(Arc::clone(&s3), from, to);
-            self.run_all(jobs, copy_job, &ProgressBars::hidden(), &mut sum).await?;
+            let (stores, shown) = (self.stores.clone(), bars.clone());
+            let copy_job = move |(from, to, size): (HfUri, HfUri, u64)| {
+                let bar = shown.file(&to.key, size);
+                copy_object_to(stores.clone(), from, to, bar)
+            };
+            let result = self.run_all(jobs, copy_job, &bars, &mut sum).await;
+            bars.finish();
+            result?;
             after = page.next;
-            if after.is_none() && sum.0 == 0 && matches!(self.viewpoint, Viewpoint::At(..)) {
-                return Err(self.viewpoint.no_such_prefix(&uri));
+            if after.is_none()
+                && sum.0 == 0
+                && (self.stores.is_relayed() || matches!(self.viewpoint, Viewpoint::At(..)))
+            {
+                return Err(self.no_such_prefix(&uri));
             }
             if after.is_none() {
                 return self.print_summary(sum.0, &sum.1);
@@ -350,7 +392,7 @@ impl Copier {
         F: FnMut(J) -> W,
         W: Future<Output = Result<Copied, Failure>> + Send + 'static,
     {
-        let parallel = self.transfer.parallel;
+        let parallel = self.stores.transfer.parallel;
         let print_copied = |copied: Copied| {
             sum.0 += 1;
             sum.1.add(&copied.moved);
@@ -358,49 +400,6 @@ impl Copier {
         };
         transfers::run_all(jobs, parallel, copy_job, print_copied).await
     }
-}
-
-async fn upload_file(transfer: TransferClient, from: PathBuf, to: HfUri, bar: TransferBar) -> Result<Copied, Failure> {
-    let moved = transfer.put(&from, &to, &bar.progress()).await;
-    bar.finish();
-    Ok(Copied {
-        from: from.display().to_string(),
-        to: to.to_string(),
-        moved: moved?,
-    })
-}
-
-async fn download_file(
-    transfer: TransferClient,
-    from: HfUri,
-    to: PathBuf,
-    known: Option<ExpectedObject>,
-    bar: TransferBar,
-) -> Result<Copied, Failure> {
-    let moved = transfer.get(&from, &to, known, &bar.progress()).await;
-    bar.finish();
-    Ok(Copied {
-        from: from.to_string(),
-        to: to.display().to_string(),
-        moved: moved.map_err(download_failed)?,
-    })
-}
-
-async fn copy_object_to(s3: Arc<S3Client>, from: HfUri, to: HfUri) -> Result<Copied, Failure> {
-    s3.copy_object(&from, &to).await?;
-    let head = match s3.head_object(&to).await {
-        // The access key may be allowed only to write at the target.
-        Err(failure) if failure.kind == ErrorKind::Denied => s3.head_object(&from).await?,
-        head => head?,
-    };
-    Ok(Copied {
-        from: from.to_string(),
-        to: to.to_string(),
-        moved: TransferStats {
-            bytes: head.size,
-            ..TransferStats::default()
-        },
-    })
 }
 
 /// The target of a single copy. A bucket, or a key that ends in `/`, takes the name of the source.

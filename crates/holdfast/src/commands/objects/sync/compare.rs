@@ -18,6 +18,7 @@ use holdfast_client::{ErrorKind, HfUri};
 use holdfast_core::types::content::INLINE_BYTES_MAX;
 use holdfast_s3::model::encryption::KMS_KEY_HEADER;
 
+use crate::commands::objects::ends::Stores;
 use crate::commands::objects::sync::listing::FileInfo;
 use crate::failure::Failure;
 
@@ -109,7 +110,7 @@ async fn head_of(
 /// Compares two objects of the same length. The ETags decide, unless one is that of an upload in
 /// parts or of SSE-KMS: its copy has another ETag.
 pub async fn is_copy(
-    s3: &S3Client,
+    stores: &Stores,
     from: &HfUri,
     source: &FileInfo,
     to: &HfUri,
@@ -120,24 +121,33 @@ pub async fn is_copy(
     // Encryption makes a body a little longer, so the limit of inline bodies is not exact.
     let may_have_chunks = has_parts(target) || target.size > INLINE_BYTES_MAX as u64 / 2;
     if source.etag == target.etag {
-        if !may_have_chunks {
+        if !may_have_chunks || stores.target().remote().is_some() {
             return Ok(true);
         }
-        return match head_of(s3, to, SyncSide::Target).await {
+        return match head_of(stores.target(), to, SyncSide::Target).await {
             // A backup's key may list and write the target without reading it, and a target with SSE-C
             // cannot be read without its key. The ETags then decide.
             Err(failure) if failure.kind == ErrorKind::Denied || is_bad_request(&failure) => Ok(true),
             copy => Ok(copy?.is_some()),
         };
     }
-    let Some(copy) = head_of(s3, to, SyncSide::Target).await? else {
+    let Some(copy) = head_of(stores.target(), to, SyncSide::Target).await? else {
         return Ok(false);
     };
-    let Some(original) = head_of(s3, from, SyncSide::Source).await? else {
+    let Some(original) = head_of(stores.source(), from, SyncSide::Source).await? else {
         return Ok(false);
     };
     if !(has_parts(source) || has_parts(target) || original.has_named_key || copy.has_named_key) {
         return Ok(false);
+    }
+    if stores.is_relayed() && (original.crc.is_none() || copy.crc.is_none()) {
+        // A copy between two stores has the ETag of its source, unless it had to be cut into other parts.
+        let part_count = |object: &FileInfo| object.etag.split_once('-').map(|(_, count)| count.to_owned());
+        let may_differ = part_count(source) != part_count(target) || original.has_named_key || copy.has_named_key;
+        return Ok(may_differ
+            && by == CompareBy::Time
+            && original.mtime == copy.mtime
+            && source.changed < target.changed);
     }
     if original.crc.is_some() {
         return Ok(original.crc == copy.crc);

@@ -9,15 +9,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use holdfast_client::HfUri;
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::is_partial_download;
 use holdfast_client::uri::check_key;
+use holdfast_client::{ErrorKind, HfUri};
 use jiff::Timestamp;
 
-use crate::commands::objects::file_tree::{as_folder, key_of, path_below, walk};
+use crate::commands::objects::ends::Stores;
+use crate::commands::objects::file_tree::{as_folder, join_key, key_of, path_below, walk};
 use crate::commands::objects::sync::path_filter::PathFilter;
-use crate::failure::Failure;
+use crate::commands::objects::transfers::run_all;
+use crate::failure::{Changes, Failure};
 
 /// What a listing says about a file or object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +93,30 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
             return Ok(entries);
         }
     }
+}
+
+/// Fails unless the source answers for each path that it does not exist. MinIO, for one, lists no `a/b` while `a`
+/// exists.
+pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &[String]) -> Result<(), Failure> {
+    let objects = paths.iter().map(|path| prefix.with_key(join_key(&prefix.key, path)));
+    let confirm = |object: HfUri| {
+        let stores = stores.clone();
+        async move {
+            match stores.source().head_object(&object).await {
+                Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
+                Err(error) => Err(error.into()),
+                Ok(_) => Err(Failure::new(
+                    format!(
+                        "the listing of the source is incomplete: it lacks {}, which exists",
+                        stores.source().name_of(&object)
+                    ),
+                    "run the command again; if the store still hides the key, add an --exclude for it",
+                )),
+            }
+        }
+    };
+    let confirmed = run_all(objects.collect(), stores.transfer.parallel, confirm, |()| Ok(())).await;
+    confirmed.map_err(|failure| failure.changes(Changes::None))
 }
 
 /// Whether all keys below a prefix can become files. Any other key would silently be missing from

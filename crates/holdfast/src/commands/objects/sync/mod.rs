@@ -2,38 +2,38 @@
 //!
 //! Both sides are listed completely, then compared, then what differs is copied. With `--delete`,
 //! files that only the target has are deleted last, and only if everything before succeeded. If the
-//! source is empty, nothing is deleted, because its name is probably wrong.
+//! source is empty, nothing is deleted, because its name is probably wrong. A prefix may be that of a remote.
 
 mod compare;
+mod direction;
 mod listing;
 mod path_filter;
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
 use clap::Args;
 use holdfast_client::HfUri;
-use holdfast_client::transfer::{ExpectedObject, ProgressObserver, TransferClient, TransferStats, mtime};
+use holdfast_client::transfer::TransferStats;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
 use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;
+use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, join_key};
 use crate::commands::objects::sync::compare::{CompareBy, SyncSide, are_same, is_copy};
+use crate::commands::objects::sync::direction::{Direction, object_at};
 use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap};
 use crate::commands::objects::sync::path_filter::PathFilter;
-use crate::commands::objects::transfers::{self, DirectArgs, download_failed, stats_json, transfer_client};
+use crate::commands::objects::transfers::{self, DirectArgs, stats_json};
 use crate::failure::{Changes, Failure};
 use crate::terminal::print::Printer;
-use crate::terminal::progress::{ProgressBars, TransferBar};
+use crate::terminal::progress::ProgressBars;
 
 /// Copy new and changed files between a folder and a bucket, or between two buckets
 #[derive(Args, Debug)]
 pub struct SyncArgs {
-    /// Source: a directory, or hf://BUCKET/PREFIX
+    /// Source: a directory, hf://BUCKET/PREFIX, or REMOTE:BUCKET/PREFIX
     pub from: PathOrUri,
-    /// Target: a directory, or hf://BUCKET/PREFIX
+    /// Target: a directory, hf://BUCKET/PREFIX, or REMOTE:BUCKET/PREFIX
     pub to: PathOrUri,
     /// Delete what only the target has, after everything was copied
     #[arg(long)]
@@ -51,7 +51,7 @@ pub struct SyncArgs {
     /// Do not skip these paths, even if --exclude matches; may be repeated
     #[arg(long, value_name = "PATTERN")]
     pub include: Vec<String>,
-    /// Requests at a time. Each needs 4 to 8 MiB of memory
+    /// Requests at a time. Each needs 4 to 8 MiB of memory, and up to 64 MiB between two stores
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub parallel: u32,
     /// Print neither progress nor copied files
@@ -63,13 +63,6 @@ pub struct SyncArgs {
     pub s3: S3Args,
 }
 
-#[derive(Clone)]
-enum Direction {
-    Up { from: PathBuf, to: HfUri },
-    Down { from: HfUri, to: PathBuf },
-    Within { from: HfUri, to: HfUri },
-}
-
 #[derive(Debug, Default, PartialEq, Eq)]
 struct SyncPlan {
     copy: Vec<(String, FileInfo)>,
@@ -78,7 +71,7 @@ struct SyncPlan {
 }
 
 struct Syncer {
-    transfer: TransferClient,
+    stores: Stores,
     direction: Direction,
     by: CompareBy,
     quiet: bool,
@@ -87,13 +80,11 @@ struct Syncer {
 
 /// Runs `sync`.
 pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
-    let direction = match (sync.from, sync.to) {
+    let ends = Ends::find(sync.from, sync.to, &sync.s3, &sync.direct).await?;
+    let direction = match (ends.from.clone(), ends.to.clone()) {
         (PathOrUri::Path(from), PathOrUri::Uri(to)) => Direction::Up { from, to },
         (PathOrUri::Uri(from), PathOrUri::Path(to)) => Direction::Down { from, to },
-        (PathOrUri::Uri(from), PathOrUri::Uri(to)) => {
-            refuse_overlap(&from, &to)?;
-            Direction::Within { from, to }
-        }
+        (PathOrUri::Uri(from), PathOrUri::Uri(to)) => Direction::Within { from, to },
         _ => {
             return Err(Failure::usage(
                 "sync needs the cluster on one side, and a directory or the cluster on the other",
@@ -101,12 +92,16 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
             ));
         }
     };
+    let stores = ends.stores(&sync.s3, &sync.direct, sync.parallel)?;
+    if let Direction::Within { from, to } = &direction {
+        refuse_overlap(&stores, from, to)?;
+    }
     let patterns = PathFilter {
         exclude: sync.exclude,
         include: sync.include,
     };
     let mut syncer = Syncer {
-        transfer: transfer_client(&sync.s3, &sync.direct, sync.parallel)?,
+        stores,
         direction,
         by: if sync.checksum {
             CompareBy::Content
@@ -132,10 +127,14 @@ pub async fn run(sync: SyncArgs, json: bool) -> Result<(), Failure> {
         plan.delete.clear();
     }
     if sync.dry_run {
+        syncer.confirm_absence(&plan.delete).await?;
         syncer.print_plan(&plan)?;
         return syncer.out.finish();
     }
     let sum = syncer.copy(&plan).await?;
+    let confirmed = syncer.confirm_absence(&plan.delete).await;
+    let copied = format!("{} files were copied, and none was deleted", plan.copy.len());
+    confirmed.map_err(|failure| failure.changes(Changes::Partial(copied)))?;
     let deleted = syncer.delete(&plan.delete).await?;
     syncer.print_summary(&plan, deleted, &sum)?;
     syncer.out.finish()
@@ -148,12 +147,12 @@ impl Syncer {
             Direction::Up { from, to } => {
                 let DirectoryListing { entries, left_out } = listing::of_directory(from, patterns)?;
                 listing::check_keys(&entries, to)?;
-                let target = listing::of_prefix(&self.transfer.s3, to, patterns).await?;
+                let target = listing::of_prefix(self.stores.target(), to, patterns).await?;
                 listing::check_paths(&target, to)?;
                 Ok((entries, target, left_out))
             }
             Direction::Down { from, to } => {
-                let source = listing::of_prefix(&self.transfer.s3, from, patterns).await?;
+                let source = listing::of_prefix(self.stores.source(), from, patterns).await?;
                 listing::check_paths(&source, from)?;
                 let target = match std::fs::symlink_metadata(to) {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => FileMap::new(),
@@ -162,11 +161,23 @@ impl Syncer {
                 Ok((source, target, Vec::new()))
             }
             Direction::Within { from, to } => {
-                let source = listing::of_prefix(&self.transfer.s3, from, patterns).await?;
+                let source = listing::of_prefix(self.stores.source(), from, patterns).await?;
                 listing::check_keys(&source, to)?;
-                let target = listing::of_prefix(&self.transfer.s3, to, patterns).await?;
+                let target = listing::of_prefix(self.stores.target(), to, patterns).await?;
                 Ok((source, target, Vec::new()))
             }
+        }
+    }
+
+    /// Has a remote source confirm that it lacks these paths. Its listing alone is no proof (rule M7).
+    async fn confirm_absence(&self, paths: &[String]) -> Result<(), Failure> {
+        match &self.direction {
+            Direction::Down { from, .. } | Direction::Within { from, .. }
+                if self.stores.source().remote().is_some() =>
+            {
+                listing::confirm_absence(&self.stores, from, paths).await
+            }
+            _ => Ok(()),
         }
     }
 
@@ -206,29 +217,22 @@ impl Syncer {
                 _ => plan.copy.push((path.clone(), entry.clone())),
             }
         }
-        let (direction, by, s3) = (self.direction.clone(), self.by, Arc::clone(&self.transfer.s3));
+        let (direction, by, stores) = (self.direction.clone(), self.by, self.stores.clone());
         let compare = move |(path, source, target): (String, FileInfo, FileInfo)| {
-            let (direction, s3) = (direction.clone(), Arc::clone(&s3));
+            let (direction, stores) = (direction.clone(), stores.clone());
             async move {
                 let same = match &direction {
                     Direction::Up { from, to } => {
                         let (file, object) = (from.join(&path), object_at(to, &path));
-                        are_same(&s3, &file, &source, &object, &target, SyncSide::Target, by).await?
+                        are_same(stores.target(), &file, &source, &object, &target, SyncSide::Target, by).await?
                     }
                     Direction::Down { from, to } => {
                         let (file, object) = (to.join(&path), object_at(from, &path));
-                        are_same(&s3, &file, &target, &object, &source, SyncSide::Source, by).await?
+                        are_same(stores.source(), &file, &target, &object, &source, SyncSide::Source, by).await?
                     }
                     Direction::Within { from, to } => {
-                        is_copy(
-                            &s3,
-                            &object_at(from, &path),
-                            &source,
-                            &object_at(to, &path),
-                            &target,
-                            by,
-                        )
-                        .await?
+                        let (from, to) = (object_at(from, &path), object_at(to, &path));
+                        is_copy(&stores, &from, &source, &to, &target, by).await?
                     }
                 };
                 Ok((path, source, same))
@@ -244,7 +248,7 @@ impl Syncer {
             }
             Ok(())
         };
-        transfers::run_all(alike, self.transfer.parallel, compare, on_done)
+        transfers::run_all(alike, self.stores.transfer.parallel, compare, on_done)
             .await
             .map_err(|failure| failure.changes(Changes::None))?;
         plan.unchanged = unchanged;
@@ -257,12 +261,12 @@ impl Syncer {
         let total = plan.copy.iter().map(|(_, entry)| entry.size).sum();
         let hidden = self.quiet || self.out.is_json();
         let bars = ProgressBars::new(&format!("{} files", plan.copy.len()), total, hidden);
-        let (transfer, direction, shown) = (self.transfer.clone(), self.direction.clone(), bars.clone());
+        let (stores, direction, shown) = (self.stores.clone(), self.direction.clone(), bars.clone());
         let copy = move |(path, entry): (String, FileInfo)| {
-            let (transfer, direction) = (transfer.clone(), direction.clone());
+            let (stores, direction) = (stores.clone(), direction.clone());
             let bar = shown.file(&path, entry.size);
             async move {
-                let moved = direction.copy(&transfer, &path, &entry, &bar).await;
+                let moved = direction.copy(&stores, &path, &entry, &bar).await;
                 bar.finish();
                 moved.map(|moved| (path, moved))
             }
@@ -283,7 +287,7 @@ impl Syncer {
             };
             bars.suspend(|| out.line(text, value))
         };
-        let done = transfers::run_all(plan.copy.clone(), self.transfer.parallel, copy, on_done).await;
+        let done = transfers::run_all(plan.copy.clone(), self.stores.transfer.parallel, copy, on_done).await;
         bars.finish();
         done?;
         Ok(sum)
@@ -310,7 +314,7 @@ impl Syncer {
                 // S3's limit for one request.
                 for page in paths.chunks(1_000) {
                     let keys: Vec<String> = page.iter().map(|path| join_key(&to.key, path)).collect();
-                    let removed = self.transfer.s3.delete_objects(&to.bucket, &keys).await;
+                    let removed = self.stores.target().delete_objects(&to.bucket, &keys).await;
                     removed.map_err(|failure| partly(failure.into(), deleted))?;
                     deleted += page.len() as u64;
                 }
@@ -379,64 +383,18 @@ impl Syncer {
     }
 }
 
-fn object_at(prefix: &HfUri, path: &str) -> HfUri {
-    prefix.with_key(join_key(&prefix.key, path))
-}
-
 /// Refuses nested prefixes: each run would copy the last run's copies, or `--delete` would delete the source.
-fn refuse_overlap(from: &HfUri, to: &HfUri) -> Result<(), Failure> {
+fn refuse_overlap(stores: &Stores, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
     let (source, target) = (as_folder(&from.key), as_folder(&to.key));
-    if from.bucket == to.bucket && (source.starts_with(&target) || target.starts_with(&source)) {
+    if stores.is_same_bucket(from, to) && (source.starts_with(&target) || target.starts_with(&source)) {
         return Err(Failure::usage(
-            format!("{from} and {to} overlap"),
+            format!(
+                "{} and {} overlap",
+                stores.source().name_of(from),
+                stores.target().name_of(to)
+            ),
             "sync to another prefix or bucket",
         ));
     }
     Ok(())
-}
-
-impl Direction {
-    async fn copy(
-        &self,
-        transfer: &TransferClient,
-        path: &str,
-        entry: &FileInfo,
-        bar: &TransferBar,
-    ) -> Result<TransferStats, Failure> {
-        match self {
-            Self::Up { from, to } => Ok(transfer
-                .put(&from.join(path), &object_at(to, path), &bar.progress())
-                .await?),
-            Self::Within { from, to } => {
-                transfer
-                    .s3
-                    .copy_object(&object_at(from, path), &object_at(to, path))
-                    .await?;
-                bar.advance(entry.size);
-                Ok(TransferStats {
-                    bytes: entry.size,
-                    ..TransferStats::default()
-                })
-            }
-            Self::Down { from, to } => {
-                let (file, object) = (to.join(path), object_at(from, path));
-                let wanted = ExpectedObject {
-                    size: entry.size,
-                    etag: entry.etag.clone(),
-                };
-                let moved = transfer
-                    .get(&object, &file, Some(wanted), &bar.progress())
-                    .await
-                    .map_err(download_failed)?;
-                let mtime_kept = moved.mtime.as_deref().and_then(mtime::parse).or(entry.changed);
-                if let Some(changed) = mtime_kept {
-                    let set = std::fs::File::options().write(true).open(&file);
-                    set.and_then(|file| file.set_modified(changed)).map_err(|error| {
-                        Failure::io(format!("the time of {} cannot be set", file.display()), &error)
-                    })?;
-                }
-                Ok(moved)
-            }
-        }
-    }
 }

@@ -1,0 +1,173 @@
+//! Finds the stores at the two ends of `cp` and `sync`: the cluster, or a remote that is written `REMOTE:BUCKET/KEY`.
+//!
+//! **Invariant**: such an argument is a local path if that path or its first directory exists, or if no remote of
+//! that name can be found. Paths with a colon meant that before there were remotes.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use holdfast_client::s3::S3Client;
+use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
+use holdfast_client::{ErrorKind, HfUri};
+use holdfast_objects::remotes::is_remote_name;
+
+use crate::commands::arguments::PathOrUri;
+use crate::commands::connection::S3Args;
+use crate::commands::objects::transfers::{DirectArgs, transfer_client};
+use crate::commands::remotes::RemoteStore;
+use crate::failure::{Exit, Failure};
+use crate::terminal::print::note;
+
+/// The ends of a copy, with the client of each that is a remote.
+pub struct Ends {
+    pub from: PathOrUri,
+    pub to: PathOrUri,
+    pub from_remote: Option<Arc<S3Client>>,
+    pub to_remote: Option<Arc<S3Client>>,
+}
+
+/// The clients of a copy.
+#[derive(Clone)]
+pub struct Stores {
+    /// For the target. If the target is local, for the source.
+    pub transfer: TransferClient,
+    /// For the source, if its bytes must pass this process on their way to another client.
+    relayed_source: Option<Arc<S3Client>>,
+}
+
+impl Ends {
+    pub async fn find(from: PathOrUri, to: PathOrUri, s3: &S3Args, direct: &DirectArgs) -> Result<Self, Failure> {
+        let (from, from_remote) = resolve(from, false, s3, direct).await?;
+        // Only a download from the cluster could create a local path with a colon.
+        let may_be_new_path = matches!(from, PathOrUri::Uri(_)) && from_remote.is_none();
+        let (to, to_remote) = resolve(to, may_be_new_path, s3, direct).await?;
+        Ok(Self {
+            from,
+            to,
+            from_remote,
+            to_remote,
+        })
+    }
+
+    pub fn stores(&self, s3: &S3Args, direct: &DirectArgs, parallel: u32) -> Result<Stores, Failure> {
+        let is_download = !matches!(self.to, PathOrUri::Uri(_));
+        let transfer = match if is_download {
+            &self.from_remote
+        } else {
+            &self.to_remote
+        } {
+            Some(remote) => TransferClient::new(Arc::clone(remote), parallel as usize),
+            None => transfer_client(s3, direct, parallel)?,
+        };
+        let relayed_source = match (&self.from, &self.from_remote) {
+            _ if is_download => None,
+            (_, Some(remote)) => Some(Arc::clone(remote)),
+            (PathOrUri::Uri(_), None) if self.to_remote.is_some() => Some(Arc::new(s3.client()?)),
+            _ => None,
+        };
+        Ok(Stores {
+            transfer,
+            relayed_source,
+        })
+    }
+}
+
+impl Stores {
+    pub fn source(&self) -> &S3Client {
+        self.relayed_source.as_ref().unwrap_or(&self.transfer.s3)
+    }
+
+    pub fn target(&self) -> &S3Client {
+        &self.transfer.s3
+    }
+
+    /// Whether a remote takes part in a copy between two buckets.
+    pub const fn is_relayed(&self) -> bool {
+        self.relayed_source.is_some()
+    }
+
+    pub fn is_same_bucket(&self, from: &HfUri, to: &HfUri) -> bool {
+        self.source().remote() == self.target().remote() && from.bucket == to.bucket
+    }
+
+    pub async fn relay(&self, from: &HfUri, to: &HfUri, progress: &Progress) -> Result<TransferStats, Failure> {
+        Ok(self.transfer.relay(self.source(), from, to, progress).await?)
+    }
+}
+
+async fn resolve(
+    end: PathOrUri,
+    may_be_new_path: bool,
+    s3: &S3Args,
+    direct: &DirectArgs,
+) -> Result<(PathOrUri, Option<Arc<S3Client>>), Failure> {
+    let PathOrUri::Path(path) = &end else {
+        return Ok((end, None));
+    };
+    let Some((name, uri)) = as_remote(path) else {
+        return Ok((end, None));
+    };
+    let shown = path.display();
+    match find_remote(name, s3, direct).await {
+        Ok(_) if uri.bucket.is_empty() => Err(Failure::usage(
+            format!("{shown} names no bucket of the remote {name}"),
+            format!("write {name}:BUCKET/KEY, or ./{shown} for a local path"),
+        )),
+        Ok(store) => Ok((PathOrUri::Uri(uri), Some(store.s3))),
+        Err(failure) if may_be_new_path => {
+            note(format_args!("note: {shown} is taken as a local path: {}", failure.what));
+            Ok((end, None))
+        }
+        Err(failure) => {
+            let what = format!("{shown} is no local path, and no remote was found: {}", failure.what);
+            let exit = match failure.exit {
+                // This is the code for a file that does not exist.
+                Exit::NotFound => Exit::Failed,
+                exit => exit,
+            };
+            Err(Failure::new(what, failure.advice).exit(exit))
+        }
+    }
+}
+
+/// The remote and the place that an argument may name. `None` if it is certainly local.
+fn as_remote(path: &Path) -> Option<(&str, HfUri)> {
+    let text = path.to_str()?;
+    let (name, rest) = text.split_once(':').filter(|(name, _)| is_remote_name(name))?;
+    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+    let exists = std::fs::symlink_metadata(format!("{name}:{bucket}")).is_ok();
+    (!exists).then(|| (name, HfUri::new(bucket, key)))
+}
+
+/// Asks with the admin token if the environment has one, and otherwise with the access key.
+async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<RemoteStore, Failure> {
+    match direct.rest.operator_client(s3)?.remote_key(name).await {
+        Ok(answer) => RemoteStore::new(name, answer.into_typed().remote),
+        Err(error) if error.kind == ErrorKind::Denied => {
+            let advice = "only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key";
+            Err(error.with_advice(advice).into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_before_the_first_colon_can_be_a_remote() {
+        let found = as_remote(Path::new("old:photos/a:b/c"));
+        assert_eq!(found, Some(("old", HfUri::new("photos", "a:b/c"))));
+        for local in [
+            "./old:photos",
+            "/old:photos",
+            "a/old:photos",
+            ":photos",
+            "a b:c",
+            "photos",
+        ] {
+            assert_eq!(as_remote(Path::new(local)), None, "{local}");
+        }
+    }
+}
