@@ -56,7 +56,7 @@ expected-statuses = [{usual}, "400"]
 include-operation-id = [
     "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
     "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
-    "set_user_quota", "list_lost_objects",
+    "set_user_quota", "list_lost_objects", "delete_remote", "remote_key",
 ]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
@@ -82,6 +82,8 @@ expected-statuses = [{usual}, "400", "412", "416"]
 EXCLUDED = ["--exclude-path", "/v1/cluster/events", "--exclude-path", "/v1/cluster/stream"]
 # A node would connect to whatever issuer or receiver is made up.
 EXCLUDED += ["--exclude-operation-id", "set_provider", "--exclude-operation-id", "set_webhook"]
+# An import would connect to a remote that is made up.
+EXCLUDED += ["--exclude-operation-id", "set_remote"]
 # A request that replaced the admin token would end the run.
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.

@@ -541,6 +541,25 @@ def _(op: str, name: str) -> None:
     assert RECEIVER.authorizations == {"Bearer probed"}
 
 
+@probe("set_remote", "name .url .region .access_key_id .secret_access_key .ca")
+def _(op: str, name: str) -> None:
+    remote = {"name": "kept", ".url": RECEIVER.url.rpartition("/")[0], ".access_key_id": "id", ".secret_access_key": "secret"}
+    if name == "name":
+        ok(op, remote)
+    assert call(op, remote | {name: "no\tgood"}).status_code == 400
+
+
+@probe("remote_key", "name")
+def _(op: str, name: str) -> None:
+    assert ok(op, name="kept")["remote"]["secret_access_key"] == "secret"
+    assert call(op, name="none").status_code == 404
+
+
+@probe("delete_remote", "name")
+def _(op: str, name: str) -> None:
+    assert [call(op, name=one).status_code for one in ("kept", "none")] == [200, 404]
+
+
 @probe("create_encryption_key", "name")
 def _(op: str, name: str) -> None:
     assert ok(op, name="probed")["names"] == ["probed"]
