@@ -14,6 +14,7 @@ use crate::commands::buckets::{self, BucketCommand, MbArgs, RbArgs};
 use crate::commands::cluster::locate::{self, LocateArgs};
 use crate::commands::cluster::repair::{self, RepairArgs};
 use crate::commands::cluster::{self, ClusterCommand};
+use crate::commands::import::{self, ImportArgs};
 use crate::commands::node::authority::{self, AuthorityArgs};
 use crate::commands::node::env::{self, EnvArgs};
 use crate::commands::node::health::{self, HealthArgs};
@@ -93,6 +94,7 @@ pub enum CliCommand {
     Undelete(UndeleteArgs),
     Rewind(RewindArgs),
     Lock(LockArgs),
+    Import(Box<ImportArgs>),
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
@@ -167,6 +169,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Undelete(args) => undelete::run(args, json).await,
         CliCommand::Rewind(args) => rewind::run(args, json).await,
         CliCommand::Lock(args) => lock::run(args, json).await,
+        CliCommand::Import(args) => import::run(*args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secrets::run(command, json).await,
         CliCommand::User(command) => user::run(command, json).await,
@@ -227,6 +230,10 @@ mod tests {
             "holdfast server --join 127.0.0.1:9002 --token T",
             "holdfast server --cluster-of 5 --join a:9002,b --cluster-secret-file F",
             "holdfast health --live",
+            "holdfast import old --bucket photos --leave-out transitions --yes --wait",
+            "holdfast import status --watch --json",
+            "holdfast import finish --leave-out photos/a --allow-deletions",
+            "holdfast import check old --bodies",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }

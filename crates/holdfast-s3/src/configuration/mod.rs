@@ -51,7 +51,8 @@ pub struct ConfigurationKind {
     pub(crate) title: &'static str,
     /// `None`: a bucket without it has an empty one.
     pub(crate) missing: Option<ErrorCode>,
-    pub(crate) root: &'static str,
+    /// The name of the document's root element.
+    pub root: &'static str,
     pub(crate) json: JsonForm,
     /// Adds what AWS adds before it stores a document.
     pub(crate) complete: fn(&mut Element),
@@ -85,7 +86,7 @@ impl ConfigurationKind {
     }
 
     /// Returns the document without comments and indentation.
-    pub(crate) fn validate(&self, mut root: Element) -> S3Result<String> {
+    pub fn validate(&self, mut root: Element) -> S3Result<String> {
         (self.complete)(&mut root);
         if !is_printable(&root) {
             return Err(xml::malformed("a value has a control character"));

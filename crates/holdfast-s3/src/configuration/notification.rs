@@ -85,7 +85,8 @@ impl EventName {
         [Self::PUT_TAGS, Self::DELETE_TAGS, Self::PUT_ACL, Self::PUT_RETENTION].contains(&self)
     }
 
-    fn matching(pattern: &str) -> S3Result<Vec<Self>> {
+    /// The events that a name in a configuration stands for.
+    pub fn matching(pattern: &str) -> S3Result<Vec<Self>> {
         let wanted = pattern.trim().strip_prefix("s3:").unwrap_or_default();
         let fits = |name: &Self| name.0 == wanted || name.0.split(':').next() == wanted.strip_suffix(":*");
         let names: Vec<Self> = Self::ALL.into_iter().filter(fits).collect();

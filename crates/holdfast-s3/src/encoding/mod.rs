@@ -6,4 +6,4 @@ pub mod json;
 pub(crate) mod name_list;
 pub mod time;
 pub mod url;
-pub(crate) mod xml;
+pub mod xml;

@@ -51,7 +51,7 @@ pub(crate) fn has_valid_escapes(text: &str) -> bool {
         .all(|rest| rest.get(..2).and_then(from_hex::<1>).is_some())
 }
 
-pub(crate) fn decode(text: &str) -> S3Result<Cow<'_, str>> {
+pub fn decode(text: &str) -> S3Result<Cow<'_, str>> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map_err(|_| InvalidURI.because("Couldn't parse the specified URI: it is not percent-encoded UTF-8."))
 }

@@ -4,6 +4,7 @@
 mod access;
 mod buckets;
 mod cluster;
+mod imports;
 mod objects;
 mod remotes;
 pub(super) mod versions;

@@ -3,5 +3,6 @@
 mod read;
 mod write;
 
-pub(crate) use read::{Element, malformed, parse};
+pub(crate) use read::malformed;
+pub use read::{Element, parse};
 pub(crate) use write::{DECLARATION, XmlWriter};

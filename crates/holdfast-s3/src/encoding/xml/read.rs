@@ -17,16 +17,16 @@ const DEPTH_MAX: usize = 16;
 /// Enough for 10,000 parts, each with all thirteen elements that it can have.
 const ELEMENTS_MAX: usize = 140_000;
 
-#[derive(Default, Debug)]
-pub(crate) struct Element {
+#[derive(Clone, Default, Debug)]
+pub struct Element {
     /// Without a namespace.
-    pub(crate) name: String,
-    pub(crate) text: String,
-    pub(crate) children: Vec<Self>,
+    pub name: String,
+    pub text: String,
+    pub children: Vec<Self>,
 }
 
 /// Reads a document whose root has this name.
-pub(crate) fn parse(document: &[u8], root: &str) -> S3Result<Element> {
+pub fn parse(document: &[u8], root: &str) -> S3Result<Element> {
     if document.is_empty() {
         return Err(MissingRequestBodyError.because(format!("The request needs the XML document {root}.")));
     }
@@ -74,12 +74,22 @@ pub(crate) fn parse(document: &[u8], root: &str) -> S3Result<Element> {
 }
 
 impl Element {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// The first child of this name.
+    pub fn child(&self, name: &str) -> Option<&Self> {
+        self.children.iter().find(|child| child.name == name)
+    }
+
+    /// The text of the first child of this name.
+    pub fn child_text(&self, name: &str) -> Option<&str> {
+        self.child(name).map(|child| child.text.as_str())
+    }
+
+    pub fn is_empty(&self) -> bool {
         self.children.is_empty() && self.text.trim().is_empty()
     }
 
     /// Takes out all children of this name.
-    pub(crate) fn take_all(&mut self, name: &str) -> Vec<Self> {
+    pub fn take_all(&mut self, name: &str) -> Vec<Self> {
         self.children.extract_if(.., |child| child.name == name).collect()
     }
 

@@ -2,7 +2,7 @@
 
 mod configuration;
 mod cors;
-mod expiring;
+pub mod expiring;
 mod orphans;
 pub mod ownership;
 mod policy;

@@ -1,0 +1,207 @@
+//! `import check`: compares imported buckets with their source, from the outside, as any S3 client sees both.
+
+mod bucket;
+mod compare;
+mod details;
+mod listing;
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stderr};
+use std::pin::pin;
+use std::time::Instant;
+
+use clap::Args;
+use futures_util::TryStreamExt;
+use holdfast_client::types::imports::ImportStage;
+use holdfast_s3::encoding::time::parse_iso_date_ms;
+use indicatif::ProgressBar;
+use serde_json::{Value, json};
+
+use crate::commands::arguments::bucket_name;
+use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
+use crate::commands::import::source::StoreReader;
+use crate::commands::import::wait::REPORT_INTERVAL;
+use crate::commands::import::wording::{amount, grouped};
+use crate::commands::remotes;
+use crate::failure::Failure;
+use crate::terminal::print::{Printer, note};
+use bucket::BucketCheck;
+use compare::{DifferenceKind, VersionDifference};
+use listing::NULL_ID;
+
+/// Clients write all the time, and their changes must not bury the faults. JSON has all of them.
+const CHANGES_SHOWN_MAX: u64 = 10;
+
+/// Compare buckets with their source: versions, ids, dates, ETags, metadata, tags and locks
+///
+/// It ends with 0 if the only differences are what clients wrote here, and else with 1.
+#[derive(Args, Debug)]
+pub struct CheckArgs {
+    /// The store that the buckets were imported from
+    remote: String,
+    /// Only this bucket; may be repeated
+    #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket_name)]
+    buckets: Vec<String>,
+    /// Also read every version from both stores, and compare the bytes
+    #[arg(long)]
+    bodies: bool,
+    #[command(flatten)]
+    rest: RestEndpointArgs,
+    #[command(flatten)]
+    s3: S3Args,
+}
+
+#[derive(Default)]
+struct CheckCounts {
+    equal: u64,
+    differences: BTreeMap<DifferenceKind, u64>,
+}
+
+impl CheckCounts {
+    fn of(&self, kind: DifferenceKind) -> u64 {
+        self.differences.get(&kind).copied().unwrap_or_default()
+    }
+
+    fn faults(&self) -> u64 {
+        self.differences.values().sum::<u64>() - self.of(DifferenceKind::ChangedHere)
+    }
+
+    fn line(&self, bucket: &str) -> String {
+        let others = self
+            .differences
+            .iter()
+            .map(|(kind, count)| format!(", {} {}", grouped(*count), label(*kind)));
+        format!(
+            "{bucket}: {} equal{}",
+            amount(self.equal, "version"),
+            String::from_iter(others)
+        )
+    }
+
+    fn json(&self, bucket: &str) -> Value {
+        json!({ "summary": {
+            "bucket": bucket,
+            "equal": self.equal,
+            "missing": self.of(DifferenceKind::Missing),
+            "differs": self.of(DifferenceKind::Differs),
+            "only_here": self.of(DifferenceKind::OnlyHere),
+            "unreadable": self.of(DifferenceKind::Unreadable),
+            "changed_here": self.of(DifferenceKind::ChangedHere),
+        }})
+    }
+}
+
+const fn label(kind: DifferenceKind) -> &'static str {
+    match kind {
+        DifferenceKind::Missing => "missing",
+        DifferenceKind::Differs => "different",
+        DifferenceKind::OnlyHere => "only here",
+        DifferenceKind::Unreadable => "unreadable",
+        DifferenceKind::ChangedHere => "changed here",
+    }
+}
+
+/// Runs `import check`.
+pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
+    let here = StoreReader::new("this cluster", args.s3.client()?.into());
+    let connection = RestArgs {
+        to: args.rest,
+        ca_bundle: args.s3.ca_bundle,
+    };
+    let rest = connection.client()?;
+    let source = StoreReader::new(&args.remote, remotes::open(&rest, &args.remote).await?.s3);
+    let (buckets, imports) = tokio::try_join!(rest.buckets(), rest.imports())?;
+    let (mut out, mut faults) = (Printer::for_changes(json), 0);
+    for name in &source.chosen_buckets(&args.buckets).await? {
+        let Some(bucket) = buckets.buckets.iter().find(|bucket| bucket.name == *name) else {
+            out.line(
+                format!("{name}: the bucket is missing here"),
+                || json!({ "bucket": name, "kind": "missing_bucket" }),
+            )?;
+            faults += 1;
+            continue;
+        };
+        if imports
+            .imports
+            .iter()
+            .any(|import| import.bucket == *name && import.stage != ImportStage::Finished)
+        {
+            note(format_args!(
+                "note: hf://{name} is still being imported, so the source may answer for what is not copied yet"
+            ));
+        }
+        let check = BucketCheck {
+            source: &source,
+            here: &here,
+            bucket: name,
+            created_ms: parse_iso_date_ms(&bucket.created).unwrap_or(u64::MAX),
+            bodies: args.bodies,
+        };
+        let progress = if json {
+            ProgressBar::hidden()
+        } else {
+            ProgressBar::new_spinner()
+        };
+        let counts = report(&check, &progress, &mut out).await;
+        progress.finish_and_clear();
+        let counts = counts?;
+        out.line(counts.line(name), || counts.json(name))?;
+        out.flush()?;
+        faults += counts.faults();
+    }
+    out.finish()?;
+    if faults == 0 {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!(
+            "{} between {} and this cluster",
+            amount(faults, "difference"),
+            args.remote
+        ),
+        format!(
+            "unless clients caused them, copy such objects with `holdfast cp {}:BUCKET/KEY hf://BUCKET/KEY`",
+            args.remote
+        ),
+    ))
+}
+
+/// Prints the differences of one bucket as they are found.
+async fn report(check: &BucketCheck<'_>, progress: &ProgressBar, out: &mut Printer) -> Result<CheckCounts, Failure> {
+    let (mut counts, mut reported_at) = (CheckCounts::default(), Instant::now());
+    let mut comparisons = pin!(check.comparisons());
+    while let Some((key, comparison)) = comparisons.try_next().await? {
+        counts.equal += comparison.alike.len() as u64;
+        for difference in &comparison.differences {
+            let count = counts.differences.entry(difference.kind).or_default();
+            *count += 1;
+            if out.is_json() || difference.kind != DifferenceKind::ChangedHere || *count <= CHANGES_SHOWN_MAX {
+                progress.suspend(|| print_difference(out, check.bucket, &key, difference))?;
+            }
+        }
+        progress.set_message(counts.line(check.bucket));
+        if !out.is_json() && reported_at.elapsed() >= REPORT_INTERVAL && !stderr().is_terminal() {
+            note(format_args!("{} so far", counts.line(check.bucket)));
+            reported_at = Instant::now();
+        }
+    }
+    Ok(counts)
+}
+
+fn print_difference(out: &mut Printer, bucket: &str, key: &str, difference: &VersionDifference) -> Result<(), Failure> {
+    let VersionDifference {
+        kind,
+        version_id,
+        detail,
+    } = difference;
+    let version = if version_id == NULL_ID {
+        String::new()
+    } else {
+        format!(" (version {version_id})")
+    };
+    out.line(
+        format_args!("{}: {bucket}/{key}{version}: {detail}", label(*kind)),
+        || json!({ "bucket": bucket, "key": key, "version_id": version_id, "kind": kind, "detail": detail }),
+    )?;
+    out.flush()
+}

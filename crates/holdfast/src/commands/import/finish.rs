@@ -1,0 +1,351 @@
+//! `import finish`: has the cluster verify each bucket, settles what is open, and detaches the source.
+//!
+//! **Invariant**: no bucket is finished until all selected ones can be. A source that still changes in one
+//! bucket shows that some clients have not moved.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use holdfast_client::field;
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::imports::{ChangeImport, FinishImport, ImportStage, ImportStatus};
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
+
+use crate::commands::buckets::expiring::Forecast;
+use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
+use crate::commands::import::named_keys::NamedKeys;
+use crate::commands::import::status::{SelectionArgs, selected};
+use crate::commands::import::wait::{self, bucket_names};
+use crate::commands::import::wording::{
+    amount, conflict_lines, grouped, held_deletions, leave_out_flags, problem_lines,
+};
+use crate::failure::{Changes, Failure};
+use crate::terminal::confirm::confirm;
+use crate::terminal::print::{Printer, escape_control, note, short_date};
+
+/// Prove that nothing is left behind, and end the import
+///
+/// Run it when all clients have moved. It needs all nodes. Afterwards the old store is no longer
+/// asked, and lifecycle rules begin to delete.
+#[derive(Args, Debug)]
+pub struct FinishArgs {
+    /// Finish without this key, if it cannot be copied. A final * matches any rest; may be repeated
+    #[arg(long, value_name = "BUCKET/KEY")]
+    leave_out: Vec<String>,
+    /// Delete here what the source no longer has, even if that is half of a bucket or more
+    #[arg(long)]
+    allow_deletions: bool,
+    /// A file with lines of BUCKET/KEY, for keys that the source's listings hide
+    #[arg(long, value_name = "FILE")]
+    also: Option<PathBuf>,
+    /// End the import without verification. What was not copied stays behind
+    #[arg(long, conflicts_with_all = ["leave_out", "allow_deletions", "also"])]
+    abandon: bool,
+    /// Do not ask. It does not imply --allow-deletions
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    selection: SelectionArgs,
+}
+
+/// Runs `import finish`.
+pub async fn run(args: FinishArgs, json: bool) -> Result<(), Failure> {
+    let rest = args.selection.rest.client()?;
+    let mut imports = selected(&rest, &args.selection.buckets).await?;
+    if imports.is_empty() {
+        return Ok(());
+    }
+    if args.abandon {
+        let warning = format!(
+            "what was not copied yet will be missing from {}, and the import cannot be taken up again",
+            bucket_names(&imports).join(", ")
+        );
+        ask(
+            &args,
+            &warning,
+            "`holdfast import finish` copies and verifies everything first",
+        )?;
+        confirm_expiry(&args, &rest, &imports).await?;
+    } else {
+        imports = verify(&args, &rest, &bucket_names(&imports), json).await?;
+        settle(&args, &rest, &imports).await.map_err(not_finished)?;
+    }
+    let mut out = Printer::for_changes(json);
+    for (index, import) in imports.iter().enumerate() {
+        let finish = FinishImport {
+            accept_conflicts: import.conflict_count > 0,
+            abandon: args.abandon,
+        };
+        let answer = rest
+            .finish_import(&import.bucket, &finish)
+            .await
+            .map_err(|error| match index {
+                0 => Failure::from(error),
+                _ => Failure::from(error).changes(Changes::Partial(
+                    "the buckets that were printed are finished".to_owned(),
+                )),
+            })?;
+        for finished in field!(answer.imports).items() {
+            out.line(outcome(import, args.abandon), || finished.json().clone())?;
+        }
+        out.flush()?;
+    }
+    out.finish()
+}
+
+fn not_finished(failure: Failure) -> Failure {
+    failure.changes(Changes::Partial(
+        "no bucket was finished; the import goes on".to_owned(),
+    ))
+}
+
+fn outcome(import: &ImportStatus, is_abandoned: bool) -> String {
+    if is_abandoned {
+        return format!("{}: abandoned", import.bucket);
+    }
+    let verified = amount(import.versions_done, "version");
+    match import.left_out_count {
+        0 => format!("{}: finished; {verified} verified", import.bucket),
+        count => format!(
+            "{}: finished; {verified} verified, {} left out",
+            import.bucket,
+            amount(count, "key")
+        ),
+    }
+}
+
+/// With `--yes`, the warning is still printed.
+fn ask(args: &FinishArgs, warning: &str, otherwise: &str) -> Result<(), Failure> {
+    if !args.yes {
+        return confirm(warning, otherwise);
+    }
+    note(format_args!("warning: {warning}"));
+    Ok(())
+}
+
+fn note_lines(lines: &[String]) {
+    lines.iter().for_each(|line| note(escape_control(line)));
+}
+
+/// Returns the imports once all are verified and have no problems.
+async fn verify(
+    args: &FinishArgs,
+    rest: &RestClient,
+    buckets: &[String],
+    json: bool,
+) -> Result<Vec<ImportStatus>, Failure> {
+    let left_out = NamedKeys::parse(args.leave_out.iter().map(String::as_str), buckets, "--leave-out")?;
+    let also = NamedKeys::read(args.also.as_deref(), buckets)?;
+    also.copy(&args.selection.rest.client_without_timeout()?, buckets)
+        .await?;
+    let begin = async |bucket: &str, allow_deletions| {
+        let change = ChangeImport {
+            paused: Some(false),
+            leave_out: left_out.of(bucket).to_vec(),
+            allow_deletions,
+            verify: true,
+        };
+        rest.change_import(bucket, &change).await
+    };
+    for bucket in buckets {
+        begin(bucket, args.allow_deletions)
+            .await
+            .map_err(|error| not_finished(error.into()))?;
+    }
+    let mut may_delete = BTreeSet::from_iter(buckets.iter().filter(|_| args.allow_deletions).cloned());
+    loop {
+        let is_held = |import: &ImportStatus| import.deletions_held > 0 && !may_delete.contains(&import.bucket);
+        let imports = wait::until(rest, buckets, json, |import| is_held(import) || has_verdict(import)).await?;
+        let Some(held) = imports.iter().find(|import| is_held(import)) else {
+            require_verified(&imports).map_err(not_finished)?;
+            return Ok(imports);
+        };
+        confirm_deletions(args, held).map_err(not_finished)?;
+        begin(&held.bucket, true).await?;
+        may_delete.insert(held.bucket.clone());
+    }
+}
+
+/// A pause counts, because somebody else may pause the import, and it would then never be verified.
+fn has_verdict(import: &ImportStatus) -> bool {
+    use ImportStage::{Finished, Paused, StillChanging, Verified};
+    matches!(import.stage, Verified | StillChanging | Paused | Finished)
+}
+
+fn confirm_deletions(args: &FinishArgs, import: &ImportStatus) -> Result<(), Failure> {
+    let what = format!("{}: {}", import.bucket, held_deletions(import));
+    let advice = "check that the old store has all its disks; if they were deleted on purpose, add --allow-deletions";
+    if args.yes || confirm(&format!("{what}; going on deletes them here, too"), advice).is_err() {
+        return Err(Failure::new(what, advice));
+    }
+    Ok(())
+}
+
+fn require_verified(imports: &[ImportStatus]) -> Result<(), Failure> {
+    let in_stage = |stage| {
+        let names = imports
+            .iter()
+            .filter(|import| import.stage == stage)
+            .map(|import| import.bucket.as_str());
+        Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
+    };
+    if let Some(buckets) = in_stage(ImportStage::StillChanging) {
+        return Err(Failure::new(
+            format!("the source is still changing: every pass found new changes in {buckets}"),
+            "move or stop the clients of the old store, and run the command again",
+        ));
+    }
+    if let Some(buckets) = in_stage(ImportStage::Paused) {
+        return Err(Failure::new(
+            format!("somebody has paused the import of {buckets}"),
+            "run the command again",
+        ));
+    }
+    let troubled: Vec<&ImportStatus> = imports.iter().filter(|import| import.problem_count > 0).collect();
+    if troubled.is_empty() {
+        return Ok(());
+    }
+    troubled.iter().for_each(|import| note_lines(&problem_lines(import)));
+    let count = troubled.iter().map(|import| import.problem_count).sum();
+    let flags = Vec::from_iter(troubled.into_iter().map(leave_out_flags)).join(" ");
+    Err(Failure::new(
+        format!("{} cannot be copied", amount(count, "key")),
+        format!("remove the causes and run the command again, or finish without these keys by adding {flags}"),
+    ))
+}
+
+/// Asks about all that a verification cannot decide.
+async fn settle(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) -> Result<(), Failure> {
+    for import in imports.iter().filter(|import| import.conflict_count > 0) {
+        note_lines(&conflict_lines(import));
+        let (keys, remote) = (amount(import.conflict_count, "key"), &import.remote);
+        let warning = format!(
+            "{}: {keys} changed at {remote} after clients wrote them here; the writes here win",
+            import.bucket
+        );
+        ask(
+            args,
+            &warning,
+            "copy what you need with `holdfast cp REMOTE:BUCKET/KEY hf://BUCKET/KEY`",
+        )?;
+    }
+    let remote_names = imports
+        .iter()
+        .map(|import| import.remote.as_str())
+        .filter(|name| !name.is_empty());
+    for name in BTreeSet::from_iter(remote_names) {
+        let remote = rest.remote_key(name).await?.into_typed().remote;
+        let usage = MinioAdmin::new(remote)?.usage().await.unwrap_or_else(|error| {
+            let warning = format!(
+                "warning: MinIO's own counts cannot be compared, to find hidden keys: {}",
+                error.reason
+            );
+            note_lines(&[warning]);
+            None
+        });
+        let Some(usage) = usage else { continue };
+        let of_remote = imports.iter().filter(|import| import.remote == name);
+        for warning in of_remote.filter_map(|import| hidden_keys(import, &usage)) {
+            ask(
+                args,
+                &warning,
+                "name the hidden keys with --also FILE, or wait for MinIO's next scan",
+            )?;
+        }
+    }
+    confirm_expiry(args, rest, imports).await
+}
+
+/// A warning if MinIO has counted more than its listings show.
+fn hidden_keys(import: &ImportStatus, usage: &StoreUsage) -> Option<String> {
+    let counted = usage.of(&import.source_bucket)?.versions();
+    let found = import.versions_total.unwrap_or(import.versions_done) + import.versions_unlisted;
+    (counted > found).then(|| {
+        format!(
+            "{}: MinIO counted {} at {} UTC, but only {} were found. Either some were deleted since, or its listings \
+             hide keys such as a/b while a exists, and those stay behind unless --also FILE names them",
+            import.bucket,
+            amount(counted, "version"),
+            escape_control(&short_date(&usage.last_update)),
+            grouped(found)
+        )
+    })
+}
+
+/// Lifecycle rules begin to work when the import ends (rule M9).
+async fn confirm_expiry(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) -> Result<(), Failure> {
+    for ImportStatus { bucket, .. } in imports {
+        let Some(rules) = rest
+            .configuration(bucket, LIFECYCLE.name)
+            .await?
+            .into_typed()
+            .configuration
+        else {
+            continue;
+        };
+        let forecast = Forecast::of(rest, bucket, Some(&rules)).await?;
+        note(format_args!(
+            "The lifecycle rules of hf://{bucket} begin to work.\n{forecast}"
+        ));
+        if let Some(warning) = forecast.warning(bucket) {
+            ask(
+                args,
+                &warning,
+                &format!("first change the rules with `holdfast bucket set {bucket}`"),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::types::imports::ImportProblem;
+
+    use super::*;
+
+    fn verified() -> ImportStatus {
+        ImportStatus {
+            bucket: "photos".to_owned(),
+            source_bucket: "photos".to_owned(),
+            stage: ImportStage::Verified,
+            versions_total: Some(14),
+            ..ImportStatus::default()
+        }
+    }
+
+    #[test]
+    fn one_bucket_that_is_not_ready_stops_all() {
+        assert_eq!(require_verified(&[verified()]), Ok(()));
+        let changing = ImportStatus {
+            stage: ImportStage::StillChanging,
+            ..verified()
+        };
+        assert!(require_verified(&[verified(), changing]).is_err());
+        let troubled = ImportStatus {
+            problem_count: 1,
+            problems: vec![ImportProblem {
+                key: "sealed".to_owned(),
+                reason: "SSE-C".to_owned(),
+            }],
+            ..verified()
+        };
+        let failure = require_verified(&[verified(), troubled]).expect_err("a problem");
+        assert!(failure.advice.ends_with("--leave-out photos/sealed"), "{failure}");
+    }
+
+    #[test]
+    fn keys_may_be_hidden_until_as_many_were_found_as_minio_counts() {
+        let usage = r#"{"lastUpdate": "2026-12-27T10:12:53Z", "bucketsUsageInfo": {"photos": {"objectsCount": 17}}}"#;
+        let usage: StoreUsage = serde_json::from_str(usage).expect("valid");
+        let warns = [0, 2, 3, 4].map(|versions_unlisted| {
+            let import = ImportStatus {
+                versions_unlisted,
+                ..verified()
+            };
+            hidden_keys(&import, &usage).is_some()
+        });
+        assert_eq!(warns, [true, true, false, false]);
+    }
+}

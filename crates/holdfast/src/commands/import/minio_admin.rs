@@ -1,0 +1,164 @@
+//! Reads what only MinIO's admin API tells: quotas, and how much each bucket holds.
+//!
+//! **Weak**: MinIO's scanner computes the usage in the background, so it lags by minutes or hours.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_client::connection::DEFAULT_REGION;
+use holdfast_client::types::imports::RemoteJson;
+use holdfast_objects::http_client;
+use holdfast_s3::encoding::url::encode_component;
+use holdfast_s3::signature::sign::RequestSigner;
+use jiff::Timestamp;
+use reqwest::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::commands::import::source::{ReadError, bounded_body, broken_body, with_retries};
+use crate::failure::Failure;
+
+/// MinIO answers from stored figures, so a longer silence means that it hangs.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Default, Debug, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct BucketUsage {
+    pub size: u64,
+    objects_count: u64,
+    /// With delete markers, but without what was written while versioning was off.
+    versions_count: u64,
+}
+
+impl BucketUsage {
+    /// A lower bound for the versions and delete markers of the bucket.
+    pub fn versions(&self) -> u64 {
+        self.objects_count.max(self.versions_count)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StoreUsage {
+    pub last_update: String,
+    /// Null until the first scan has ended.
+    buckets_usage_info: Option<BTreeMap<String, BucketUsage>>,
+}
+
+impl StoreUsage {
+    pub fn of(&self, bucket: &str) -> Option<BucketUsage> {
+        self.buckets_usage_info.as_ref()?.get(bucket).copied()
+    }
+}
+
+/// Clients set one of the two fields, depending on their release. Zero means no limit.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BucketQuota {
+    quota: u64,
+    size: u64,
+}
+
+pub struct MinioAdmin {
+    http: reqwest::Client,
+    remote: RemoteJson,
+}
+
+impl MinioAdmin {
+    pub fn new(remote: RemoteJson) -> Result<Self, Failure> {
+        let builder = http_client::builder(remote.ca.as_deref(), remote.url.starts_with("https:"));
+        let unusable = |why: String| {
+            Failure::new(
+                format!("the remote is unusable: {why}"),
+                "set it again with `holdfast remote set`",
+            )
+        };
+        let builder = builder.map_err(|error| unusable(error.to_string()))?;
+        let http = builder
+            .timeout(TIMEOUT)
+            .build()
+            .map_err(|error| unusable(error.to_string()))?;
+        Ok(Self { http, remote })
+    }
+
+    /// `None`: the store is not MinIO.
+    pub async fn usage(&self) -> Result<Option<StoreUsage>, ReadError> {
+        self.get("datausageinfo").await
+    }
+
+    pub async fn quota_bytes(&self, bucket: &str) -> Result<Option<u64>, ReadError> {
+        let route = format!("get-bucket-quota?bucket={}", encode_component(bucket));
+        let quota: BucketQuota = self.get(&route).await?.unwrap_or_default();
+        Ok([quota.size, quota.quota].into_iter().find(|bytes| *bytes > 0))
+    }
+
+    async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<Option<T>, ReadError> {
+        with_retries(async || {
+            let response = self.signed(route)?.send().await.map_err(broken_body)?;
+            let status = response.status();
+            read_answer(status, &bounded_body(response).await?)
+        })
+        .await
+    }
+
+    /// The admin API wants the signature in a header, whereas the S3 client signs URLs.
+    fn signed(&self, route: &str) -> Result<reqwest::RequestBuilder, ReadError> {
+        let url = format!("{}/minio/admin/v3/{route}", self.remote.url.trim_end_matches('/'));
+        let url = reqwest::Url::parse(&url).map_err(ReadError::broken)?;
+        let request = http::Request::get(url.as_str()).body(()).map_err(ReadError::broken)?;
+        let (mut head, ()) = request.into_parts();
+        let signer = RequestSigner {
+            key_id: &self.remote.access_key_id,
+            secret: &self.remote.secret_access_key,
+            region: self.remote.region.as_deref().unwrap_or(DEFAULT_REGION),
+            now_s: Timestamp::now().as_second().unsigned_abs(),
+        };
+        signer
+            .sign(&mut head)
+            .map_err(|error| ReadError::broken(error.message))?;
+        Ok(self.http.get(url).headers(head.headers))
+    }
+}
+
+/// The admin API writes even its errors in JSON. Other stores take the path for a key, and answer in XML.
+fn read_answer<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<Option<T>, ReadError> {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    match answer["Code"].as_str() {
+        _ if status == StatusCode::SERVICE_UNAVAILABLE || status == StatusCode::TOO_MANY_REQUESTS => {
+            Err(ReadError::refused("SlowDown"))
+        }
+        Some(code) if code.contains("NoSuchQuota") => Ok(None),
+        Some(code) => Err(ReadError::refused(code)),
+        None if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED => {
+            Err(ReadError::refused("InternalError"))
+        }
+        None if status.is_success() && answer.is_object() => {
+            T::deserialize(answer).map(Some).map_err(ReadError::broken)
+        }
+        None => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn minio_is_told_from_other_stores_and_from_a_refusal() {
+        let read = |status, body: &str| {
+            read_answer::<StoreUsage>(StatusCode::from_u16(status).expect("a status"), body.as_bytes())
+        };
+        let scanned = r#"{"lastUpdate": "2026-12-27T10:12:53Z", "bucketsUsageInfo": {
+            "plain": {"size": 12, "objectsCount": 4, "versionsCount": 0},
+            "versioned": {"size": 15, "objectsCount": 4, "versionsCount": 6, "deleteMarkersCount": 1}}}"#;
+        let usage = read(200, scanned).expect("readable").expect("MinIO");
+        let versions = ["plain", "versioned", "new"].map(|name| Some(usage.of(name)?.versions()));
+        assert_eq!(versions, [Some(4), Some(6), None]);
+        assert!(matches!(
+            read(404, "<Error><Code>NoSuchBucket</Code></Error>"),
+            Ok(None)
+        ));
+        assert!(read(403, r#"{"Code": "AccessDenied"}"#).is_err() && read(502, "").is_err());
+    }
+}

@@ -1,0 +1,144 @@
+//! What an import will set on one bucket, and what cannot come along (rule M9).
+//!
+//! **Invariant**: nothing that the source has is dropped silently. It is in the plan, or an omission
+//! names it, and the import then starts only if the user has typed the omission's word.
+
+mod access;
+mod apply;
+mod read;
+mod rules;
+
+use std::collections::BTreeSet;
+
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::imports::ImportStatus;
+use holdfast_client::types::versions::{DefaultRetentionJson, VersioningState};
+use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_s3::encoding::xml::Element;
+use holdfast_s3::model::acl::ObjectOwnership;
+use serde::Serialize;
+
+use crate::commands::import::minio_admin::BucketUsage;
+use crate::failure::Failure;
+
+pub use read::Planner;
+
+/// Something that cannot come along.
+#[derive(Debug, Serialize)]
+pub struct Omission {
+    /// What `--leave-out` takes to accept it.
+    pub word: String,
+    pub what: String,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BucketAction {
+    /// Also for an import that was created, but was interrupted before its first pass.
+    #[default]
+    Start,
+    /// Its import has begun, so its configurations stay as they are.
+    Continue,
+    Finished,
+    Skip,
+}
+
+#[derive(Default, Debug)]
+pub struct BucketPlan {
+    pub bucket: String,
+    pub action: BucketAction,
+    pub usage: Option<BucketUsage>,
+    pub versioning: VersioningState,
+    pub has_object_lock: bool,
+    pub omissions: Vec<Omission>,
+    pub notes: Vec<String>,
+    default_retention: Option<DefaultRetentionJson>,
+    /// The name of each kind, and its valid document.
+    configurations: Vec<(&'static str, String)>,
+    /// The named key of the default encryption, if it must be created.
+    encryption_key: Option<String>,
+    policy: Option<String>,
+    ownership: Option<ObjectOwnership>,
+    /// The switches that are on.
+    public_access_block: Vec<&'static str>,
+}
+
+impl BucketPlan {
+    fn omit(&mut self, word: &str, what: impl Into<String>) {
+        self.omissions.push(Omission {
+            word: word.to_owned(),
+            what: what.into(),
+        });
+    }
+
+    /// Takes a configuration as a whole, or omits it.
+    fn configure(&mut self, kind: &'static ConfigurationKind, document: Element) {
+        match checked(kind, document) {
+            Ok(document) => self.configurations.push((kind.name, document)),
+            Err(why) => self.omit(kind.name, format!("its {} configuration: {why}", kind.name)),
+        }
+    }
+
+    /// The names of all that will be set, apart from versioning and object lock.
+    pub fn setting_names(&self) -> Vec<&'static str> {
+        let others = [
+            self.default_retention.map(|_| "default retention"),
+            self.policy.as_ref().map(|_| "policy"),
+            self.ownership.map(|_| "object ownership"),
+            self.public_access_block.first().map(|_| "public access block"),
+        ];
+        let kinds = self.configurations.iter().map(|(kind, _)| *kind);
+        kinds.chain(others.into_iter().flatten()).collect()
+    }
+}
+
+/// The document to store, or why a node would refuse it.
+fn checked(kind: &ConfigurationKind, document: Element) -> Result<String, String> {
+    let stored = kind
+        .validate(document)
+        .and_then(|stored| kind.refuse_new_mistakes(&stored, None).map(|()| stored));
+    stored.map_err(|error| {
+        let why = error.message.trim_end_matches('.');
+        why.trim_end_matches("; nothing was changed")
+            .trim_start_matches("The XML you provided is not valid: ")
+            .to_owned()
+    })
+}
+
+/// What this cluster has already.
+#[derive(Default)]
+pub struct ClusterInventory {
+    pub imports: Vec<ImportStatus>,
+    buckets: BTreeSet<String>,
+    webhooks: BTreeSet<String>,
+    encryption_keys: BTreeSet<String>,
+    /// Whether the command has an S3 endpoint and key. REST cannot set a public access block.
+    has_s3_client: bool,
+}
+
+impl ClusterInventory {
+    pub async fn read(rest: &RestClient, has_s3_client: bool) -> Result<Self, Failure> {
+        let (imports, buckets, webhooks, encryption_keys) =
+            tokio::try_join!(rest.imports(), rest.buckets(), rest.webhooks(), rest.encryption_keys())?;
+        Ok(Self {
+            imports: imports.into_typed().imports,
+            buckets: buckets.buckets.iter().map(|bucket| bucket.name.clone()).collect(),
+            webhooks: webhooks.webhooks.iter().map(|webhook| webhook.name.clone()).collect(),
+            encryption_keys: encryption_keys.names.iter().cloned().collect(),
+            has_s3_client,
+        })
+    }
+}
+
+#[cfg(test)]
+impl BucketPlan {
+    fn words(&self) -> Vec<&str> {
+        self.omissions.iter().map(|omission| omission.word.as_str()).collect()
+    }
+}
+
+#[cfg(test)]
+fn element(root: &str, content: &str) -> Element {
+    let document = format!("<{root}>{content}</{root}>");
+    holdfast_s3::encoding::xml::parse(document.as_bytes(), root).expect("well-formed")
+}

@@ -1,0 +1,320 @@
+//! Reads all configurations of a bucket at the source, and makes its plan.
+
+use holdfast_client::types::imports::ImportStage;
+use holdfast_client::types::versions::{DefaultRetentionJson, RetentionModeJson, VersioningState};
+use holdfast_s3::configuration::cors::CORS;
+use holdfast_s3::configuration::encryption::ENCRYPTION;
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
+use holdfast_s3::configuration::notification::NOTIFICATION;
+use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::tags::BUCKET_TAGS;
+use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_s3::encoding::xml::Element;
+use holdfast_s3::model::encryption::{KMS_KEY_DEFAULT, key_name};
+use holdfast_s3::model::names::check_bucket_name;
+use holdfast_s3::sts::is_name;
+
+use super::{BucketAction, BucketPlan, ClusterInventory};
+use crate::byte_size::show_bytes;
+use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
+use crate::commands::import::source::{ReadError, StoreReader};
+use crate::commands::import::wording::has_begun;
+use crate::failure::Failure;
+
+pub struct Planner<'a> {
+    pub source: &'a StoreReader,
+    /// The id of the remote's access key.
+    pub key_id: &'a str,
+    /// `None`: the store is not MinIO.
+    pub minio: Option<&'a MinioAdmin>,
+    pub usage: Option<&'a StoreUsage>,
+    pub cluster: &'a ClusterInventory,
+}
+
+impl Planner<'_> {
+    pub async fn plan(&self, bucket: &str) -> Result<BucketPlan, Failure> {
+        let mut plan = BucketPlan {
+            bucket: bucket.to_owned(),
+            usage: self.usage.and_then(|usage| usage.of(bucket)),
+            ..BucketPlan::default()
+        };
+        match action_for(bucket, &self.source.name, self.cluster) {
+            Ok(action) => plan.action = action,
+            Err(why) => {
+                plan.action = BucketAction::Skip;
+                plan.omit(&format!("bucket:{bucket}"), format!("the whole bucket: {why}"));
+            }
+        }
+        if plan.action == BucketAction::Start {
+            self.read_versioning(&mut plan).await?;
+            self.read_configurations(&mut plan).await;
+            self.read_access(&mut plan).await;
+            self.read_quota(&mut plan).await;
+            self.read_unsupported(&mut plan).await;
+        }
+        Ok(plan)
+    }
+
+    /// No import can start without these two, so they cannot be left out.
+    async fn read_versioning(&self, plan: &mut BucketPlan) -> Result<(), Failure> {
+        let bucket = plan.bucket.clone();
+        let read = async |name, root| {
+            let document = self.source.configuration(&bucket, name, root).await;
+            document.map_err(|error| self.source.failure(&format!("the {name} of bucket {bucket}"), &error))
+        };
+        if let Some(versioning) = read("versioning", "VersioningConfiguration").await? {
+            plan.add_versioning(&versioning);
+        }
+        if let Some(lock) = read("object-lock", "ObjectLockConfiguration").await? {
+            plan.add_object_lock(&lock);
+        }
+        Ok(())
+    }
+
+    async fn read(&self, plan: &mut BucketPlan, name: &'static str, root: &str) -> Option<Element> {
+        let document = self.source.configuration(&plan.bucket, name, root).await;
+        plan.unless_unreadable(name, document)
+    }
+
+    async fn read_configurations(&self, plan: &mut BucketPlan) {
+        if let Some(document) = self.read(plan, ENCRYPTION.name, ENCRYPTION.root).await {
+            plan.add_encryption(document, self.cluster);
+        }
+        for kind in [CORS, WEBSITE, BUCKET_TAGS] {
+            let document = self.read(plan, kind.name, kind.root).await;
+            if let Some(document) = document.filter(|document| !document.children.iter().all(Element::is_empty)) {
+                plan.configure(kind, document);
+            }
+        }
+        if let Some(document) = self.read(plan, LIFECYCLE.name, LIFECYCLE.root).await {
+            plan.add_lifecycle(document);
+        }
+        if let Some(document) = self.read(plan, NOTIFICATION.name, NOTIFICATION.root).await {
+            plan.add_notifications(document, &self.cluster.webhooks);
+        }
+    }
+
+    async fn read_access(&self, plan: &mut BucketPlan) {
+        if let Some(acl) = self.read(plan, "acl", "AccessControlPolicy").await {
+            plan.add_acl(&acl, self.key_id);
+        }
+        if let Some(controls) = self.read(plan, "ownershipControls", "OwnershipControls").await {
+            plan.add_ownership(&controls);
+        }
+        let name = "publicAccessBlock";
+        let block = self
+            .source
+            .configuration(&plan.bucket, name, "PublicAccessBlockConfiguration")
+            .await;
+        let mut is_restricted = block.is_err();
+        if let Some(block) = plan.unless_unreadable(name, block) {
+            is_restricted = plan.add_public_access_block(&block, self.cluster.has_s3_client);
+        }
+        let policy = self.source.subresource(&plan.bucket, "policy").await;
+        if let Some(policy) = plan.unless_unreadable("policy", policy) {
+            plan.add_policy(&String::from_utf8_lossy(&policy), is_restricted);
+        }
+    }
+
+    async fn read_quota(&self, plan: &mut BucketPlan) {
+        let Some(minio) = self.minio else { return };
+        let quota = minio.quota_bytes(&plan.bucket).await;
+        if let Some(bytes) = plan.unless_unreadable(QUOTA.name, quota) {
+            plan.add_quota(bytes);
+        }
+    }
+
+    async fn read_unsupported(&self, plan: &mut BucketPlan) {
+        if self
+            .read(plan, "replication", "ReplicationConfiguration")
+            .await
+            .is_some()
+        {
+            plan.omit(
+                "replication",
+                "its replication rules: Holdfast does not replicate to other stores",
+            );
+        }
+        if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
+            plan.omit("logging", "its access logging: Holdfast writes no logs into buckets");
+        }
+        let uploads = self
+            .source
+            .configuration(&plan.bucket, "uploads", "ListMultipartUploadsResult");
+        match uploads.await {
+            Ok(Some(list)) if list.child("Upload").is_some() => {
+                let note = "it has open multipart uploads, which are imported only if they are completed there";
+                plan.notes.push(note.to_owned());
+            }
+            Ok(_) => {}
+            Err(error) => plan
+                .notes
+                .push(format!("its open uploads cannot be listed: {}", error.reason)),
+        }
+    }
+}
+
+/// What to do with a bucket of the source, or why it cannot be imported.
+fn action_for(bucket: &str, remote: &str, cluster: &ClusterInventory) -> Result<BucketAction, String> {
+    if check_bucket_name(bucket).is_err() {
+        return Err("a name here has 3 to 63 lower-case letters, digits, dots and hyphens".to_owned());
+    }
+    match cluster.imports.iter().find(|import| import.bucket == bucket) {
+        Some(import) if import.stage == ImportStage::Finished => Ok(BucketAction::Finished),
+        Some(import) if import.remote != remote || import.source_bucket != bucket => Err(format!(
+            "hf://{bucket} is being imported from {}:{}",
+            import.remote, import.source_bucket
+        )),
+        Some(import) if has_begun(import) => Ok(BucketAction::Continue),
+        None if cluster.buckets.contains(bucket) => Err(format!(
+            "hf://{bucket} exists already, and an import needs a new bucket; delete it with `holdfast rb`, or fill it \
+             with `holdfast sync {remote}:{bucket} hf://{bucket}`"
+        )),
+        _ => Ok(BucketAction::Start),
+    }
+}
+
+impl BucketPlan {
+    fn unless_unreadable<T>(&mut self, name: &str, read: Result<Option<T>, ReadError>) -> Option<T> {
+        read.unwrap_or_else(|error| {
+            let what = format!("its {name}, if it has any, because it cannot be read: {}", error.reason);
+            self.omit(&format!("unreadable-{name}"), what);
+            None
+        })
+    }
+
+    fn add_versioning(&mut self, document: &Element) {
+        self.versioning = match document.child_text("Status") {
+            Some("Enabled") => VersioningState::Enabled,
+            Some("Suspended") => VersioningState::Suspended,
+            _ => VersioningState::Off,
+        };
+        if document.child("ExcludedPrefixes").is_some() || document.child_text("ExcludeFolders") == Some("true") {
+            let what = "its exclusions from versioning: here, every key keeps its versions";
+            self.omit("versioning-exclusions", what);
+        }
+        if document.child_text("MfaDelete") == Some("Enabled") {
+            self.omit(
+                "mfa-delete",
+                "MFA delete: here, versions can be deleted without a second factor",
+            );
+        }
+    }
+
+    fn add_object_lock(&mut self, document: &Element) {
+        self.has_object_lock = document.child_text("ObjectLockEnabled") == Some("Enabled");
+        let rule = document.child("Rule").and_then(|rule| rule.child("DefaultRetention"));
+        let Some(rule) = rule.filter(|rule| !rule.is_empty()) else {
+            return;
+        };
+        let count = |unit| rule.child_text(unit)?.trim().parse().ok().filter(|count| *count > 0);
+        let mode = match rule.child_text("Mode") {
+            Some("GOVERNANCE") => Some(RetentionModeJson::Governance),
+            Some("COMPLIANCE") => Some(RetentionModeJson::Compliance),
+            _ => None,
+        };
+        match (mode, count("Days"), count("Years")) {
+            (Some(mode), days, years) if days.is_some() != years.is_some() => {
+                self.default_retention = Some(DefaultRetentionJson { mode, days, years });
+            }
+            _ => self.omit(
+                "default-retention",
+                "its default retention, which lacks a valid mode or period",
+            ),
+        }
+    }
+
+    fn add_encryption(&mut self, document: Element, cluster: &ClusterInventory) {
+        let by_default = document
+            .child("Rule")
+            .and_then(|rule| rule.child("ApplyServerSideEncryptionByDefault"));
+        let name = key_name(
+            by_default
+                .and_then(|rule| rule.child_text("KMSMasterKeyID"))
+                .unwrap_or_default(),
+        );
+        if !name.is_empty() && name != KMS_KEY_DEFAULT && !cluster.encryption_keys.contains(name) {
+            if !is_name(name) {
+                let what =
+                    format!("its default encryption: no key here can be named {name}, so objects are stored plain");
+                return self.omit(ENCRYPTION.name, what);
+            }
+            self.notes
+                .push(format!("a new encryption key is created under the name {name}"));
+            self.encryption_key = Some(name.to_owned());
+        }
+        self.configure(ENCRYPTION, document);
+    }
+
+    /// Imported versions count for the quota, so a bucket that exceeds it could never be copied.
+    fn add_quota(&mut self, bytes: u64) {
+        if self.usage.is_some_and(|usage| usage.size > bytes) {
+            let what = format!("its quota of {}, which is less than it holds", show_bytes(bytes));
+            return self.omit(QUOTA.name, what);
+        }
+        let document = format!("<Quota><Bytes>{bytes}</Bytes></Quota>");
+        self.configurations.push((QUOTA.name, document));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::types::imports::ImportStatus;
+
+    use super::super::element;
+    use super::*;
+
+    #[test]
+    fn a_repeated_command_configures_only_imports_that_have_not_begun() {
+        let import = |bucket: &str, remote: &str, stage, passes| ImportStatus {
+            bucket: bucket.to_owned(),
+            source_bucket: bucket.to_owned(),
+            remote: remote.to_owned(),
+            stage,
+            passes,
+            ..ImportStatus::default()
+        };
+        let cluster = ClusterInventory {
+            imports: vec![
+                import("interrupted", "old", ImportStage::Paused, 0),
+                import("paused", "old", ImportStage::Paused, 1),
+                import("copying", "old", ImportStage::Copying, 0),
+                import("finished", "", ImportStage::Finished, 2),
+                import("foreign", "other", ImportStage::Copying, 0),
+            ],
+            buckets: ["interrupted", "taken"].map(String::from).into(),
+            ..ClusterInventory::default()
+        };
+        for (bucket, action) in [
+            ("new", Some(BucketAction::Start)),
+            ("interrupted", Some(BucketAction::Start)),
+            ("paused", Some(BucketAction::Continue)),
+            ("copying", Some(BucketAction::Continue)),
+            ("finished", Some(BucketAction::Finished)),
+            ("foreign", None),
+            ("taken", None),
+            ("Upper_Case", None),
+        ] {
+            assert_eq!(action_for(bucket, "old", &cluster).ok(), action, "{bucket}");
+        }
+    }
+
+    #[test]
+    fn a_default_retention_is_kept_or_named() {
+        for (period, days) in [("<Days>7</Days><Years>0</Years>", Some(7)), ("<Days>x</Days>", None)] {
+            let rule = format!("<Rule><DefaultRetention><Mode>COMPLIANCE</Mode>{period}</DefaultRetention></Rule>");
+            let mut plan = BucketPlan::default();
+            plan.add_object_lock(&element("ObjectLockConfiguration", &rule));
+            assert_eq!(plan.default_retention.and_then(|retention| retention.days), days);
+            assert_eq!(plan.omissions.is_empty(), days.is_some());
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_an_omission() {
+        let mut plan = BucketPlan::default();
+        assert_eq!(plan.unless_unreadable::<()>("cors", Ok(None)), None);
+        plan.unless_unreadable::<()>("policy", Err(ReadError::refused("AccessDenied")));
+        assert_eq!(plan.words(), ["unreadable-policy"]);
+    }
+}

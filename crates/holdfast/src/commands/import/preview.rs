@@ -1,0 +1,169 @@
+//! Shows what an import will do, and names all that cannot come along.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::shell_quote::quote;
+use holdfast_client::types::versions::VersioningState;
+use serde_json::{Value, json};
+
+use crate::byte_size::show_bytes;
+use crate::commands::import::plan::{BucketAction, BucketPlan};
+use crate::commands::import::wording::grouped;
+use crate::failure::Failure;
+use crate::terminal::print::Printer;
+
+const NEVER_IMPORTED: &str = "Never imported: objects under a customer's key (SSE-C), open uploads, the ACLs of objects, \
+                              LDAP identities, and the right to upload without a signature.";
+const LOCKS: &str = "Locks come along. Nobody can delete a version under a compliance lock, or its bucket, before the \
+                     lock ends, so rehearse on a cluster that you can throw away.";
+const LIFECYCLE: &str = "Lifecycle rules delete nothing until `holdfast import finish`, which says what will expire.";
+
+pub struct Preview<'a> {
+    pub plans: &'a [BucketPlan],
+    /// The words of `--leave-out`.
+    pub left_out: &'a [String],
+    /// About the source as a whole, and about its access keys.
+    pub notes: Vec<String>,
+}
+
+impl Preview<'_> {
+    /// The words that the user must still pass.
+    pub fn missing_words(&self) -> BTreeSet<&str> {
+        let omissions = self.plans.iter().flat_map(|plan| &plan.omissions);
+        let missing = omissions.filter(|omission| !self.left_out.contains(&omission.word));
+        missing.map(|omission| omission.word.as_str()).collect()
+    }
+
+    /// `None` if the import can start.
+    pub fn missing_flags(&self) -> Option<String> {
+        let flags = self
+            .missing_words()
+            .into_iter()
+            .map(|word| format!("--leave-out {}", quote(word)));
+        Some(Vec::from_iter(flags).join(" ")).filter(|flags| !flags.is_empty())
+    }
+
+    pub fn print(&self, out: &mut Printer) -> Result<(), Failure> {
+        if out.is_json() {
+            for plan in self.plans {
+                out.line("", || plan_json(plan))?;
+            }
+            let summary = json!({ "leave_out": self.missing_words(), "notes": self.general_notes() });
+            out.line("", || json!({ "preview": summary }))?;
+        } else {
+            for line in self.lines() {
+                out.line(line, || Value::Null)?;
+            }
+        }
+        out.flush()
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for plan in self.plans {
+            lines.push(format!("{}: {}", plan.bucket, headline(plan)));
+            lines.extend(plan.notes.iter().map(|note| format!("  note: {note}")));
+            lines.extend(plan.omissions.iter().map(|omission| {
+                if self.left_out.contains(&omission.word) {
+                    format!("  left out: {}", omission.what)
+                } else {
+                    format!(
+                        "  cannot come along (--leave-out {}): {}",
+                        quote(&omission.word),
+                        omission.what
+                    )
+                }
+            }));
+        }
+        lines.push(String::new());
+        lines.extend(self.general_notes().into_iter().map(str::to_owned));
+        lines.extend(
+            self.missing_flags()
+                .map(|flags| format!("To import the rest, add: {flags}")),
+        );
+        lines
+    }
+
+    fn general_notes(&self) -> Vec<&str> {
+        let has_locks = self.plans.iter().any(|plan| plan.has_object_lock);
+        let has_lifecycle = self
+            .plans
+            .iter()
+            .any(|plan| plan.setting_names().contains(&"lifecycle"));
+        let fixed = [
+            Some(NEVER_IMPORTED),
+            has_locks.then_some(LOCKS),
+            has_lifecycle.then_some(LIFECYCLE),
+        ];
+        self.notes
+            .iter()
+            .map(String::as_str)
+            .chain(fixed.into_iter().flatten())
+            .collect()
+    }
+}
+
+fn headline(plan: &BucketPlan) -> String {
+    match plan.action {
+        BucketAction::Start => {}
+        BucketAction::Continue => return "its import has begun, and its configurations stay as they are".to_owned(),
+        BucketAction::Finished => return "its import is finished".to_owned(),
+        BucketAction::Skip => return "cannot be imported".to_owned(),
+    }
+    let size = plan.usage.map_or("all objects".to_owned(), |usage| {
+        format!(
+            "about {} versions, {}",
+            grouped(usage.versions()),
+            show_bytes(usage.size)
+        )
+    });
+    let mut settings = Vec::from_iter(match plan.versioning {
+        VersioningState::Off => None,
+        VersioningState::Enabled => Some("versioning"),
+        VersioningState::Suspended => Some("suspended versioning"),
+    });
+    settings.extend(plan.has_object_lock.then_some("object lock"));
+    settings.extend(plan.setting_names());
+    if settings.is_empty() {
+        return size;
+    }
+    format!("{size}; with {}", settings.join(", "))
+}
+
+fn plan_json(plan: &BucketPlan) -> Value {
+    json!({
+        "bucket": plan.bucket,
+        "action": plan.action,
+        "versions": plan.usage.map(|usage| usage.versions()),
+        "bytes": plan.usage.map(|usage| usage.size),
+        "versioning": plan.versioning,
+        "object_lock": plan.has_object_lock,
+        "settings": plan.setting_names(),
+        "notes": plan.notes,
+        "omissions": plan.omissions,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::import::plan::Omission;
+
+    #[test]
+    fn each_missing_word_is_asked_for_once_and_can_be_pasted() {
+        let mut plan = BucketPlan::default();
+        for word in ["transitions", "transitions", "replication", "bucket:a b"] {
+            plan.omissions.push(Omission {
+                word: word.to_owned(),
+                what: String::new(),
+            });
+        }
+        let preview = Preview {
+            plans: &[plan],
+            left_out: &["replication".to_owned()],
+            notes: Vec::new(),
+        };
+        let flags = "--leave-out 'bucket:a b' --leave-out transitions";
+        assert_eq!(preview.missing_flags().as_deref(), Some(flags));
+    }
+}

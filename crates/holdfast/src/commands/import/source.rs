@@ -1,0 +1,252 @@
+//! Reads documents from an S3 store that may throttle, and tells "none" from "could not be read".
+//!
+//! **Invariant**: a refusal or a server error is never taken for an absent configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_client::s3::{Method, S3Client, S3Request};
+use holdfast_client::{Error, ErrorKind};
+use holdfast_s3::encoding::xml::{self, Element};
+use reqwest::Response;
+
+use crate::failure::{Exit, Failure};
+
+/// Ten times a page of 1,000 versions with the longest keys, percent-encoded.
+const DOCUMENT_BYTES_MAX: usize = 32 << 20;
+const BACKOFF_FIRST: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// With the backoff, a store that throttles gets about a minute.
+const THROTTLED_ATTEMPTS_MAX: u32 = 9;
+/// Other failures rarely pass, and the client has retried each attempt already.
+const FAILED_ATTEMPTS_MAX: u32 = 2;
+
+/// Why a request to a store failed.
+#[derive(Debug)]
+pub struct ReadError {
+    /// S3's error code. `None`: there was no complete answer.
+    pub code: Option<String>,
+    pub reason: String,
+    advice: String,
+    exit: Exit,
+}
+
+impl ReadError {
+    pub fn broken(why: impl std::fmt::Display) -> Self {
+        Self {
+            code: None,
+            reason: format!("its answer cannot be read: {why}"),
+            advice: "check the store and any proxy before it, and run the command again".to_owned(),
+            exit: Exit::Failed,
+        }
+    }
+
+    pub fn refused(code: &str) -> Self {
+        Self {
+            code: Some(code.to_owned()),
+            reason: format!("it answers {code}"),
+            ..Self::broken("")
+        }
+    }
+
+    pub fn is_unimplemented(&self) -> bool {
+        matches!(self.code.as_deref(), Some("NotImplemented" | "MethodNotAllowed"))
+    }
+
+    /// Garage answers 404 without a body, which the client reports as `NotFound`.
+    pub fn is_absent(&self) -> bool {
+        let is_absence = |code: &str| code.starts_with("NoSuch") || code.contains("NotFound");
+        self.code
+            .as_deref()
+            .is_some_and(|code| code != "NoSuchBucket" && is_absence(code))
+    }
+
+    /// Whether the store is down or overloaded, so that the next request would fail, too.
+    pub fn is_outage(&self) -> bool {
+        self.exit == Exit::Unavailable
+    }
+
+    fn attempts_max(&self) -> u32 {
+        match self.code.as_deref() {
+            // A 429, 502 or 504 without a body has the code `UnexpectedAnswer`.
+            Some("ServiceUnavailable" | "TooManyRequests" | "UnexpectedAnswer") => THROTTLED_ATTEMPTS_MAX,
+            Some(code) if code.starts_with("SlowDown") => THROTTLED_ATTEMPTS_MAX,
+            None | Some("InternalError" | "RequestTimeout" | "XMinioServerNotInitialized") => FAILED_ATTEMPTS_MAX,
+            Some(_) => 1,
+        }
+    }
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        let exit = match error.kind {
+            ErrorKind::Denied => Exit::Denied,
+            ErrorKind::NotFound => Exit::NotFound,
+            ErrorKind::Unavailable => Exit::Unavailable,
+            _ => Exit::Failed,
+        };
+        Self {
+            code: error.code,
+            reason: error.message,
+            advice: error.advice,
+            exit,
+        }
+    }
+}
+
+/// An S3 store that is only read.
+pub struct StoreReader {
+    /// Names the store in messages.
+    pub name: String,
+    s3: Arc<S3Client>,
+}
+
+impl StoreReader {
+    pub fn new(name: &str, s3: Arc<S3Client>) -> Self {
+        Self {
+            name: name.to_owned(),
+            s3,
+        }
+    }
+
+    /// `what` completes "cannot be read from the store".
+    pub fn failure(&self, what: &str, error: &ReadError) -> Failure {
+        let what = format!("{what} cannot be read from {}: {}", self.name, error.reason);
+        Failure::new(what, &error.advice).exit(error.exit)
+    }
+
+    /// For callers that retry by themselves.
+    pub async fn send_once(&self, request: S3Request<'_>) -> Result<Response, ReadError> {
+        Ok(self.s3.send(request).await?)
+    }
+
+    pub async fn send<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Response, ReadError> {
+        with_retries(async || self.send_once(request()).await).await
+    }
+
+    pub async fn body<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Vec<u8>, ReadError> {
+        with_retries(async || bounded_body(self.s3.send(request()).await?).await).await
+    }
+
+    pub async fn document<'a>(&self, request: impl Fn() -> S3Request<'a>, root: &str) -> Result<Element, ReadError> {
+        parse(&self.body(request).await?, root)
+    }
+
+    /// The named buckets, or else all. Named ones are not looked up, because a key may lack the right to list all.
+    pub async fn chosen_buckets(&self, named: &[String]) -> Result<Vec<String>, Failure> {
+        let mut names = match named {
+            [] => self.bucket_names().await?,
+            _ => named.to_vec(),
+        };
+        names.sort();
+        names.dedup();
+        if names.is_empty() {
+            let what = format!("{} shows no bucket to the remote's key", self.name);
+            return Err(Failure::new(what, "use a key that may read everything there").exit(Exit::NotFound));
+        }
+        Ok(names)
+    }
+
+    async fn bucket_names(&self) -> Result<Vec<String>, Failure> {
+        let list = self.document(|| S3Request::service(Method::Get), "ListAllMyBucketsResult");
+        let list = list
+            .await
+            .map_err(|error| self.failure("the list of buckets", &error))?;
+        let buckets = list.child("Buckets").into_iter().flat_map(|all| &all.children);
+        Ok(buckets
+            .filter_map(|bucket| Some(bucket.child_text("Name")?.to_owned()))
+            .collect())
+    }
+
+    /// The text of a sub-resource of a bucket. `None`: the bucket has none, or the store lacks the feature.
+    pub async fn subresource(&self, bucket: &str, name: &'static str) -> Result<Option<Vec<u8>>, ReadError> {
+        let request = || S3Request::bucket(Method::Get, bucket).query(name, "");
+        match self.body(request).await {
+            Ok(body) => Ok(Some(body).filter(|body| !means_none(body))),
+            Err(error) if error.is_absent() || error.is_unimplemented() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Like [`Self::subresource`], for XML. An empty document counts as none.
+    pub async fn configuration(
+        &self,
+        bucket: &str,
+        name: &'static str,
+        root: &str,
+    ) -> Result<Option<Element>, ReadError> {
+        let body = self.subresource(bucket, name).await?;
+        let document = body.map(|body| parse(&body, root)).transpose()?;
+        Ok(document.filter(|document| !document.is_empty()))
+    }
+}
+
+/// Garage answers 204 for an absent website. SeaweedFS ignores a sub-resource that it does not know,
+/// and lists the bucket.
+fn means_none(body: &[u8]) -> bool {
+    body.trim_ascii().is_empty() || xml::parse(body, "ListBucketResult").is_ok()
+}
+
+fn parse(body: &[u8], root: &str) -> Result<Element, ReadError> {
+    xml::parse(body, root).map_err(|_| ReadError::broken(format_args!("it is not an XML document {root}")))
+}
+
+pub async fn bounded_body(mut response: Response) -> Result<Vec<u8>, ReadError> {
+    let mut body = Vec::new();
+    while let Some(bytes) = response.chunk().await.map_err(broken_body)? {
+        body.extend_from_slice(&bytes);
+        if body.len() > DOCUMENT_BYTES_MAX {
+            return Err(ReadError::broken("it is too long"));
+        }
+    }
+    Ok(body)
+}
+
+/// The URL is left out, because it holds a signature.
+pub fn broken_body(error: reqwest::Error) -> ReadError {
+    ReadError::broken(error.without_url())
+}
+
+pub async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, ReadError>) -> Result<T, ReadError> {
+    let (mut attempts, mut backoff) = (1, BACKOFF_FIRST);
+    loop {
+        match attempt().await {
+            Err(error) if attempts < error.attempts_max() => tokio::time::sleep(backoff).await,
+            outcome => return outcome,
+        }
+        (attempts, backoff) = (attempts + 1, BACKOFF_MAX.min(backoff * 2));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_configuration_counts_as_absent() {
+        for code in ["NoSuchTagSet", "NotFound", "ObjectLockConfigurationNotFoundError"] {
+            assert!(ReadError::refused(code).is_absent(), "{code}");
+        }
+        for code in ["NoSuchBucket", "AccessDenied", "InternalError", "SlowDown"] {
+            assert!(
+                !ReadError::refused(code).is_absent() && !ReadError::refused(code).is_unimplemented(),
+                "{code}"
+            );
+        }
+        assert!(!ReadError::broken("cut off").is_absent());
+    }
+
+    #[test]
+    fn an_empty_answer_and_a_listing_mean_none_but_a_page_of_a_proxy_does_not() {
+        assert!(means_none(b"") && means_none(b"<ListBucketResult><Name>b</Name></ListBucketResult>"));
+        assert!(!means_none(b"<html>Sign in</html>"));
+        assert!(parse(b"<html>Sign in</html>", "Tagging").is_err());
+    }
+
+    #[test]
+    fn throttling_is_retried_longest_and_a_refusal_never() {
+        let attempts =
+            ["SlowDownRead", "InternalError", "AccessDenied"].map(|code| ReadError::refused(code).attempts_max());
+        assert_eq!(attempts, [THROTTLED_ATTEMPTS_MAX, FAILED_ATTEMPTS_MAX, 1]);
+    }
+}
