@@ -133,7 +133,7 @@ pub async fn change(backend: &Backend, name: &str, change: &ImportChange) -> Req
         orders.leave_out.sort();
         orders.leave_out.dedup();
         if change.allow_deletions {
-            orders.deletions_allowed = held;
+            (orders.deletions_allowed, orders.permission) = (held, orders.permission + 1);
         }
         if change.verify {
             orders.fence = bucket.versions.changed_in;

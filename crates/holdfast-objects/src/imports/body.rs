@@ -16,6 +16,7 @@ use holdfast_node::cluster::ChunkedWriter;
 use holdfast_s3::encoding::binary::hex;
 use holdfast_s3::encoding::headers::value;
 use holdfast_s3::error::ErrorCode::{BadDigest, KmsNotFound};
+use holdfast_s3::limits::PART_NUMBER_MAX;
 use holdfast_s3::model::digests::DeclaredDigests;
 use holdfast_s3::model::encryption::{Encryption, KMS_KEY_DEFAULT};
 use holdfast_s3::model::multipart::etag_of_parts;
@@ -89,6 +90,7 @@ impl BodyCopy<'_> {
     async fn fetch_parts(self, object: SourceObject) -> ImportResult<FetchedObject> {
         let summary = &object.version.summary;
         let count = summary.etag.rsplit('-').next().and_then(|count| count.parse().ok());
+        let count = count.filter(|count| *count <= PART_NUMBER_MAX);
         let mut notes = PartNotes::load(self.target, summary, count.unwrap_or(1)).await?;
         let key = match notes.key_headers() {
             Some(headers) => BodyKey::stored(&self.target.backend.keyring, headers, None)
@@ -103,7 +105,7 @@ impl BodyCopy<'_> {
                 if noted.is_some() {
                     return Ok(noted);
                 }
-                let part = self.fetch_part(object, Some(number), key.clone()).await?;
+                let part = self.fetch_part(object, number, None, key.clone()).await?;
                 if let Some(part) = &part {
                     notes.add(part, key.as_deref()).await?;
                 }
@@ -111,20 +113,25 @@ impl BodyCopy<'_> {
             }
         };
         let fetched = stream::iter(1..=count.unwrap_or(0)).map(part).buffered(PARTS_AT_ONCE);
-        let (mut fetched, mut parts) = (fetched.boxed(), Vec::new());
-        while let Some(Some(part)) = fetched.try_next().await? {
+        let (mut fetched, mut parts, mut end) = (fetched.boxed(), Vec::new(), 0);
+        while let Some(part) = fetched.try_next().await?.flatten().filter(|part| part.offset == end) {
+            end += part.size;
             parts.push(part);
         }
         drop(fetched);
-        let end = parts
-            .iter()
-            .try_fold(0, |at, part| (part.offset == at).then_some(at + part.size));
-        if parts.is_empty() || end != Some(summary.size) {
-            // The source does not tell its parts, so the object becomes a single one.
-            parts = Vec::from_iter(self.fetch_part(&object, None, key.clone()).await?);
+        if parts.is_empty() || end < summary.size {
+            // SeaweedFS ignores part numbers, and MinIO refuses some if the upload had gaps. The rest becomes one part.
+            let rest = self
+                .fetch_part(&object, parts.len() as u16 + 1, Some(end), key.clone())
+                .await?;
+            end += rest.as_ref().map_or(0, |rest| rest.size);
+            parts.extend(rest);
         }
         // The notes go first. Otherwise a retry would continue with a part that has failed the check.
         notes.claim().await?;
+        if end != summary.size {
+            return Err(wrong_length());
+        }
         if etag_of_parts(parts.iter().map(|part| part.md5.as_str())).as_ref() != Some(&summary.etag) {
             let _turn = self.turn(summary.size).await;
             let digests = Vec::from_iter(parts.iter().map(|part| (part.size, part.md5.as_str())));
@@ -149,26 +156,32 @@ impl BodyCopy<'_> {
         Ok(FetchedObject { object, body, key })
     }
 
-    /// Stores the part with this number, or the whole body as one part. `None`: the source does not serve that part.
+    /// Stores the part with this number, or all bytes from `rest_from` as that part.
+    /// `None`: the source does not serve that part.
     async fn fetch_part(
         self,
         object: &SourceObject,
-        number: Option<u16>,
+        number: u16,
+        rest_from: Option<u64>,
         key: Option<Arc<BodyKey>>,
     ) -> ImportResult<Option<StoredPart>> {
         let SourceVersion { id, summary } = &object.version;
         let _turn = self.turn(summary.size).await;
         let mut call = self.source.same_object_call(self.target.key, id, &summary.etag);
-        call.query
-            .extend(number.map(|number| ("partNumber", number.to_string())));
+        match rest_from {
+            None => call.query.push(("partNumber", number.to_string())),
+            Some(0) => {}
+            Some(offset) => call.headers.push(("range", format!("bytes={offset}-"))),
+        }
         let response = match self.source.send(&call).await {
-            Err(error) if number.is_some() && matches!(error.status().map(u16::from), Some(400 | 416 | 501)) => {
+            Err(error) if rest_from.is_none() && matches!(error.status().map(u16::from), Some(400 | 416 | 501)) => {
                 return Ok(None);
             }
             sent => sent?,
         };
         let range = value(response.headers(), CONTENT_RANGE).and_then(|range| offset_and_size(&range));
-        let Some((offset, size)) = number.map_or(Some((0, summary.size)), |_| range) else {
+        let range = range.or((rest_from == Some(0)).then_some((0, summary.size)));
+        let Some((offset, size)) = range.filter(|(offset, _)| rest_from.is_none_or(|from| from == *offset)) else {
             return Ok(None);
         };
         let declared = DeclaredDigests {
@@ -187,7 +200,7 @@ impl BodyCopy<'_> {
         };
         Ok(Some(StoredPart {
             id: part.0,
-            number: number.unwrap_or(1),
+            number,
             offset,
             size,
             md5: hex(&received.md5),

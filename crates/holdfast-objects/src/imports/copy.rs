@@ -86,7 +86,9 @@ impl VersionErrors {
     /// Passes on the errors that would also stop the other versions.
     fn keep(&mut self, result: ImportResult<()>) -> ImportResult<()> {
         match result {
-            Err(error @ (ImportError::Refused { .. } | ImportError::Unsupported(_))) if !error.is_throttling() => {
+            Err(error @ (ImportError::Refused { .. } | ImportError::BadAnswer(_) | ImportError::Unsupported(_)))
+                if !error.is_throttling() =>
+            {
                 self.0.get_or_insert(error);
                 Ok(())
             }
@@ -274,11 +276,8 @@ impl KeyCopy<'_> {
                 return Ok(());
             }
         };
-        // A version that has changed since it was listed is a change, too. The next pass copies it.
+        let value = self.fetch(theirs, outcome).await?;
         outcome.changes += 1;
-        let Some(value) = self.fetch(theirs, outcome).await? else {
-            return Ok(());
-        };
         self.put(summary.version, tick, summary.date_ms, value).await?;
         outcome.copied += Amount {
             versions: 1,
@@ -287,7 +286,7 @@ impl KeyCopy<'_> {
         Ok(())
     }
 
-    async fn fetch(self, theirs: &SourceVersion, outcome: &mut CopyOutcome) -> ImportResult<Option<ImportedValue>> {
+    async fn fetch(self, theirs: &SourceVersion, outcome: &mut CopyOutcome) -> ImportResult<ImportedValue> {
         let (
             summary,
             Self {
@@ -299,7 +298,7 @@ impl KeyCopy<'_> {
         ) = (&theirs.summary, self);
         if summary.is_marker {
             let headers = sort_and_check(theirs.id_header()).map_err(unsupported)?;
-            return Ok(Some(ImportedValue::Marker { headers }));
+            return Ok(ImportedValue::Marker { headers });
         }
         if summary.etag.len() > ETAG_BYTES_MAX {
             return Err(ImportError::Unsupported(format!(
@@ -311,12 +310,14 @@ impl KeyCopy<'_> {
             target,
             bytes_read,
         };
-        let Some(FetchedObject { object, body, key }) = copy.fetch(theirs).await? else {
-            return Ok(None);
+        let fetched = copy.fetch(theirs).await?;
+        let Some(FetchedObject { object, body, key }) =
+            fetched.filter(|it| it.object.version.summary.size == summary.size)
+        else {
+            return Err(ImportError::BadAnswer(
+                "lists a version that a get does not find, or finds changed".into(),
+            ));
         };
-        if object.version.summary.size != summary.size {
-            return Err(ImportError::BadAnswer("lists another size than it sends".into()));
-        }
         self.report_lost_lock(&object, outcome);
         let mut headers = object.stored_headers(self.can_lock(summary.version))?;
         if let Some(key) = key {
@@ -328,7 +329,7 @@ impl KeyCopy<'_> {
             self.keep_key(&headers).await?;
         }
         let etag = summary.etag.clone();
-        Ok(Some(ImportedValue::Object { etag, headers, body }))
+        Ok(ImportedValue::Object { etag, headers, body })
     }
 
     async fn remove(self, version: VersionId, tick: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {

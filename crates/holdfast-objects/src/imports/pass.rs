@@ -395,8 +395,13 @@ impl PassContext {
             deletion_budget: &self.deletion_budget,
             bytes_read: &self.bytes_read,
         };
-        let held = listed.held.as_deref().filter(|_| is_first);
-        copy.run(listed.theirs.as_deref(), held, outcome).await
+        if is_first {
+            return copy
+                .run(listed.theirs.as_deref(), listed.held.as_deref(), outcome)
+                .await;
+        }
+        // The attempt may have failed because the key has changed since it was listed.
+        copy.run(None, None, outcome).await
     }
 
     async fn is_source_up(&self) -> bool {

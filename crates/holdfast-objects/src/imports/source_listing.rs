@@ -72,7 +72,7 @@ impl SourceWalk {
             ("prefix", self.prefix.clone()),
             ("delimiter", self.delimiter.clone()),
         ];
-        // MinIO answers 501 for a marker outside the prefix.
+        // A marker before the prefix skips nothing, and not every store accepts one.
         let after = Some(self.after.clone()).filter(|after| after.starts_with(&self.prefix));
         match (self.lists_versions, &self.token) {
             (true, _) => {
@@ -149,6 +149,14 @@ fn oldest_first(mut listed: Vec<RemoteEntry>) -> Vec<SourceVersion> {
         listed.retain(|entry| ids.insert(entry.version_id.clone()));
     }
     let newness = |entry: &RemoteEntry| (entry.is_latest, entry.modified_ms);
+    // SeaweedFS lists the null version last, and always calls it the latest.
+    if let Some(mut at) = listed.iter().position(|entry| entry.version_id == "null") {
+        listed[at].is_latest &= listed.iter().filter(|entry| entry.is_latest).count() == 1;
+        while at > 0 && newness(&listed[at]) > newness(&listed[at - 1]) {
+            listed.swap(at - 1, at);
+            at -= 1;
+        }
+    }
     let kind_changes = listed.windows(2).filter(|pair| pair[0].is_marker != pair[1].is_marker);
     if kind_changes.count() == 1 {
         let second_kind = listed.partition_point(|entry| entry.is_marker == listed[0].is_marker);
@@ -239,6 +247,21 @@ mod tests {
         assert_eq!(walked(vec![apart]).unwrap(), "a v1 m2 v3 m4");
         let together = page(&[("a", "v1"), ("a", "m3"), ("a", "v2")], None);
         assert_eq!(walked(vec![together]).unwrap(), "a v2 m3 v1");
+    }
+
+    #[test]
+    fn a_null_version_that_is_always_listed_last_gets_its_place() {
+        for (is_other_latest, null_ms, expected) in [
+            (true, 0, "a null v1 v3"),
+            (true, 2, "a v1 null v3"),
+            (false, 3, "a v1 v3 null"),
+        ] {
+            let mut listed = page(&[("a", "v3"), ("a", "v1"), ("a", "v0")], None);
+            listed.entries[0].is_latest = is_other_latest;
+            let null = &mut listed.entries[2];
+            (null.version_id, null.is_latest, null.modified_ms) = ("null".into(), true, null_ms);
+            assert_eq!(walked(vec![listed]).unwrap(), expected);
+        }
     }
 
     #[test]

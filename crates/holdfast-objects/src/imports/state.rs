@@ -32,6 +32,8 @@ pub(crate) struct ImportOrders {
     pub(crate) leave_out: Vec<String>,
     /// How many held deletions an operator has allowed.
     pub(crate) deletions_allowed: u64,
+    /// Rises with each such permission, which counts only once.
+    pub(crate) permission: u64,
     /// The version of the bucket's settings that fenced off earlier copies for the last verification (rule M4). 0: none
     /// was asked for.
     pub(crate) fence: u64,
@@ -160,6 +162,8 @@ pub struct ImportProgress {
     pub(crate) deletion_budget: u64,
     /// Versions that the source no longer has, and that stay until an operator allows their removal.
     pub deletions_held: u64,
+    /// The last [`ImportOrders::permission`] that was used.
+    pub(crate) permission: u64,
     /// The source has listed keys out of order, so a pass that continued at a key could skip some.
     pub(crate) is_unsorted: bool,
     /// The fence of the verification that the next two fields are about.

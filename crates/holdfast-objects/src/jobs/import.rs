@@ -244,7 +244,8 @@ impl ImportRun {
             (progress.fence, progress.unequal_passes, progress.verdict) = (orders.fence, 0, None);
             progress.position = None;
         }
-        if (1..=orders.deletions_allowed).contains(&progress.deletions_held) {
+        let is_permitted = std::mem::replace(&mut progress.permission, orders.permission) != orders.permission;
+        if is_permitted && (1..=orders.deletions_allowed).contains(&progress.deletions_held) {
             progress.deletion_budget = std::mem::take(&mut progress.deletions_held);
             progress.position = None;
         }
@@ -338,7 +339,7 @@ async fn follow_versioning(backend: &Backend, bucket: &Bucket) -> ImportResult<(
 fn end_pass(progress: &mut ImportProgress, orders: &ImportOrders, verifies: bool) -> bool {
     let found = std::mem::take(&mut progress.running);
     let deferred = found.deferred_deletions;
-    let is_held = deferred >= HELD_DELETIONS_MIN && 2 * deferred >= found.held && deferred > orders.deletions_allowed;
+    let is_held = deferred >= HELD_DELETIONS_MIN && 2 * deferred >= found.held;
     (progress.deletions_held, progress.deletion_budget) = if is_held { (deferred, 0) } else { (0, deferred) };
     (progress.passes, progress.position) = (progress.passes + 1, None);
     (progress.done, progress.total) = (found.listed, Some(found.listed));
@@ -380,19 +381,9 @@ mod tests {
 
     #[test]
     fn deleting_half_of_a_bucket_needs_an_operator() {
-        for (held, deferred, deletions_allowed, is_held) in [
-            (100, 49, 0, false),
-            (100, 50, 0, true),
-            (9, 9, 0, false),
-            (100, 50, 50, false),
-            (100, 99, 50, true),
-        ] {
-            let orders = ImportOrders {
-                deletions_allowed,
-                ..ImportOrders::default()
-            };
+        for (held, deferred, is_held) in [(100, 49, false), (100, 50, true), (9, 9, false), (10, 10, true)] {
             let mut progress = ImportProgress::default();
-            after_pass(&mut progress, &orders, [held, deferred, 0]);
+            after_pass(&mut progress, &ImportOrders::default(), [held, deferred, 0]);
             let expected = if is_held { (deferred, 0) } else { (0, deferred) };
             assert_eq!((progress.deletions_held, progress.deletion_budget), expected);
         }
