@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::types::content::SiblingKind;
+use crate::types::content::{AmendedHeader, SiblingKind};
 use crate::types::ids::{Dot, Tick, VersionId};
 use crate::types::import::{LINE, tick_of_date};
 use crate::types::lock::LOCK_HEADER;
@@ -31,7 +31,7 @@ pub struct VersionSummary {
 pub struct HeldVersion {
     pub summary: VersionSummary,
     pub dot: Dot,
-    /// It has been locked or matched by a condition, so no copy may write it again (rules V7, V8).
+    /// It has been locked, so no copy may write it again (rule V8).
     pub is_fixed: bool,
     /// Its metadata differs from the source's, which a listing does not show.
     pub is_outdated: bool,
@@ -88,7 +88,8 @@ impl HeldVersion {
     #[must_use]
     pub fn of(record: &EncodedRecord) -> Option<Self> {
         let (shown, version) = (record.shown()?, record.version());
-        let is_locked = shown.content.headers().any(|(name, _)| name == LOCK_HEADER);
+        let has_had_lock = shown.content.revision.headers & AmendedHeader::Lock as u8 != 0
+            || shown.content.headers().any(|(name, _)| name == LOCK_HEADER);
         Some(Self {
             summary: VersionSummary {
                 version,
@@ -98,7 +99,7 @@ impl HeldVersion {
                 date_ms: shown.modified_ms(),
             },
             dot: shown.dot,
-            is_fixed: !version.is_null() && (is_locked || shown.content.revision.is_found),
+            is_fixed: !version.is_null() && has_had_lock,
             is_outdated: false,
         })
     }
@@ -153,6 +154,10 @@ pub fn admit_write(record: &Record, theirs: &VersionSummary, planned: Tick) -> R
     let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
     match held {
         Some(own) if own.summary.is_same(theirs) && own.dot.tick >= planned => Err(Unwritten::Present),
+        // The plan did not know this version. The next one will, and reports what it cannot change.
+        Some(own) if own.is_fixed || !theirs.version.is_null() && !own.summary.is_same(theirs) => {
+            Err(Unwritten::Present)
+        }
         _ => Ok(planned.max(record.tick_max().next())),
     }
 }
@@ -171,8 +176,10 @@ pub fn authority(record: &Record, has_versions: bool) -> Authority {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::ids::ActorId;
+    use crate::types::content::Content;
+    use crate::types::ids::{ActorId, RequestId};
     use crate::types::import::imported_dot;
+    use crate::types::record::Sibling;
 
     fn at_source(id: u128, date_ms: u64) -> VersionSummary {
         VersionSummary {
@@ -232,6 +239,26 @@ mod tests {
             };
             assert_eq!(plan_copy(&[changed], &[held(id, 2, 9_000)]), [step]);
         }
+    }
+
+    #[test]
+    fn an_outdated_plan_gives_an_id_no_other_content_and_moves_no_locked_version() {
+        let stored = |etag: &str, headers| {
+            let content = Content {
+                kind: SiblingKind::Value,
+                size: 1,
+                etag: etag.into(),
+                headers,
+                ..Content::deletion()
+            };
+            let (dot, request) = (imported_dot(ActorId(1), Tick(5)), RequestId(1));
+            Record::of_version(VersionId(1), Sibling { dot, request, content })
+        };
+        let admit = |record| admit_write(&record, &at_source(1, 1), Tick(9));
+        assert_eq!(admit(stored("etag", Vec::new())), Ok(Tick(9)));
+        assert_eq!(admit(stored("other", Vec::new())), Err(Unwritten::Present));
+        let lock = (LOCK_HEADER.into(), "hold=on".into());
+        assert_eq!(admit(stored("etag", [lock].into())), Err(Unwritten::Present));
     }
 
     #[test]

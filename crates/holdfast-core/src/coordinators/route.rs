@@ -44,11 +44,14 @@ impl CoordinatorStep<'_> {
         {
             settings.n = N_ALL;
         }
-        // A hint could deliver a copy after the import's last pass (rule M4).
         if let Request::Put(put) = &mut request.what
             && put.is_by_import()
         {
-            put.settings.sloppy = false;
+            // A copy that has read its settings after the import's end would pass the fence (rule M4).
+            if !put.settings.has_source() && !self.is_planted(Planted::CopyWithoutSource) {
+                return origin.answer(self, unchanged(WriteFault::SettingsChanged));
+            }
+            self.restrict_copy(put);
         }
         let deadline_ms = request.deadline_ms;
         match request.what {
@@ -84,6 +87,21 @@ impl CoordinatorStep<'_> {
                 let op = CountOp::new(self, origin, deadline_ms, settings);
                 self.spawned.push(Box::new(op));
             }
+        }
+    }
+
+    /// Takes from the write of a copy what only clients may do.
+    fn restrict_copy(&self, put: &mut Put) {
+        // A hint could deliver the copy after the import's last pass (rule M4).
+        put.settings.sloppy &= self.is_planted(Planted::HintTakesCopy);
+        // Whoever controls the source could otherwise destroy locked versions here (rule M7).
+        let may_bypass = self.is_planted(Planted::CopyBypassesGovernance);
+        match &mut put.value {
+            PutValue::Removal {
+                bypasses_governance, ..
+            } => *bypasses_governance &= may_bypass,
+            PutValue::Amendment(amendment) => amendment.bypasses_governance &= may_bypass,
+            _ => {}
         }
     }
 
@@ -223,7 +241,7 @@ impl CoordinatorStep<'_> {
     }
 
     fn has_no_room_for(&self, write: &Request) -> bool {
-        let is_deletion = matches!(write, Request::Put(put) if !matches!(put.value, PutValue::Object { .. }));
+        let is_deletion = matches!(write, Request::Put(put) if !put.value.is_object());
         self.disk().is_full() && (!is_deletion || self.disk().refuses_deletions())
     }
 

@@ -152,7 +152,9 @@ impl Bucket {
     /// Whether the bucket uses something that programs below format level 5 would misread (rule V12).
     #[must_use]
     pub fn needs_versions_level(&self) -> bool {
-        self.settings.versioning.has_versions() || self.versions != BucketVersions::default()
+        self.settings.versioning.has_versions()
+            || self.settings.import != ImportState::Never
+            || self.versions != BucketVersions::default()
     }
 }
 

@@ -248,6 +248,38 @@ pub enum Planted {
     MarkersLookEmpty,
     /// V3: a get returns the newest version that any node reports, without checking for its removal on other nodes.
     NewestNameBelieved,
+    /// M1: a copy takes its tick from the clock.
+    CopyAtPresentTime,
+    /// M1: a copy takes the source's time as its tick.
+    CopyAtSourceTime,
+    /// M2: an imported sibling stays beside a higher one.
+    ImportedSiblingKept,
+    /// M3: a client's tombstone is collected while its bucket has a source.
+    ClientDeletionCollected,
+    /// M3: a client's plain removal looks like that of a copy.
+    RemovalUnmarked,
+    /// M3: a client's removal leaves that of a copy as it is, which is then collected.
+    RemovalLeftToCopy,
+    /// M4: an import ends without refusing the copies that began earlier.
+    ImportNotFenced,
+    /// M4: stand-ins take a copy.
+    HintTakesCopy,
+    /// M4: the last pass of an import asks only R homes.
+    LastPassAsksQuorum,
+    /// M4: a copy is taken although its settings say that the bucket has no source.
+    CopyWithoutSource,
+    /// M5: each copy of a version gets a new id.
+    CopyGetsNewId,
+    /// M6: a get serves a copy without asking the source.
+    CopyBelieved,
+    /// M6: a get does not tell that a client has removed a version.
+    RemovalUntold,
+    /// M6: a client removes a version without copying its key first.
+    RemovalBeforeCopy,
+    /// M7: a copy removes what the source's listing lacks, without asking for it.
+    ListingBelieved,
+    /// M7: a copy may bypass governance retention.
+    CopyBypassesGovernance,
 }
 
 impl Planted {
@@ -318,6 +350,22 @@ impl Planted {
         Self::MarkerCollected,
         Self::MarkersLookEmpty,
         Self::NewestNameBelieved,
+    ];
+
+    /// The same for runs with imports.
+    pub const OF_IMPORTS: [Self; 12] = [
+        Self::CopyAtPresentTime,
+        Self::CopyAtSourceTime,
+        Self::ImportedSiblingKept,
+        Self::ClientDeletionCollected,
+        Self::RemovalUnmarked,
+        Self::ImportNotFenced,
+        Self::HintTakesCopy,
+        Self::CopyGetsNewId,
+        Self::CopyBelieved,
+        Self::RemovalUntold,
+        Self::RemovalBeforeCopy,
+        Self::ListingBelieved,
     ];
 
     #[must_use]

@@ -324,13 +324,16 @@ impl Record {
                 one.modified_ms(),
             )
         };
+        // One copy of an imported version may have a lock that an earlier one lacked.
+        let is_alike =
+            |own: &Sibling| own.class() == theirs.class() || own.dot.is_imported() && theirs.dot.is_imported();
         let changed = match self.siblings.last_mut() {
             Some(own) if precedence(own) >= precedence(theirs) => {
-                own.class() == theirs.class() && own.content.merge_amendments(&theirs.content)
+                is_alike(own) && own.content.merge_amendments(&theirs.content)
             }
             own => {
                 let mut kept = theirs.clone();
-                if let Some(own) = own.filter(|own| own.class() == theirs.class()) {
+                if let Some(own) = own.filter(|own| is_alike(own)) {
                     kept.content.merge_amendments(&own.content);
                 }
                 (self.version, self.siblings) = (other.version, alloc::vec![kept]);
@@ -355,7 +358,9 @@ mod tests {
     use proptest::prelude::{Strategy, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
+    use crate::types::content::AmendedHeader;
     use crate::types::ids::ActorId;
+    use crate::types::import::{LINE, imported_dot};
 
     const COPIES: usize = 4;
 
@@ -366,12 +371,18 @@ mod tests {
         Put { copy: usize, knows: usize },
         /// The last write is done once more by a copy's node, after the one before was granted it and cut off.
         Again { copy: usize, knows: usize },
+        /// An import writes with this tick, and knows nothing.
+        Import { copy: usize, tick: u64 },
         /// One copy is merged into another.
         Merge { from: usize, to: usize },
     }
 
     fn action() -> impl Strategy<Value = Action> {
-        (0..5, 0..COPIES, 0..COPIES).prop_map(|(what, a, b)| match what {
+        (0..7, 0..COPIES, 0..COPIES).prop_map(|(what, a, b)| match what {
+            5 | 6 => Action::Import {
+                copy: a,
+                tick: 1 + b as u64,
+            },
             0 | 1 => Action::Put { copy: a, knows: b },
             2 => Action::Again { copy: a, knows: b },
             _ => Action::Merge { from: a, to: b },
@@ -391,6 +402,17 @@ mod tests {
         }
     }
 
+    fn imported(actor: u64, tick: u64, request: u128) -> Sibling {
+        Sibling {
+            dot: imported_dot(ActorId(actor), Tick(tick)),
+            request: RequestId(request),
+            content: Content {
+                kind: SiblingKind::Value,
+                ..Content::deletion()
+            },
+        }
+    }
+
     /// Copies as an honest history leaves them: a coordinator writes into its own copy, under a tick above all it knows.
     fn history(actions: &[Action]) -> [Record; COPIES] {
         let mut copies: [Record; COPIES] = Default::default();
@@ -404,7 +426,7 @@ mod tests {
                     if let Some((request, above)) = again {
                         context.cover_attempts(request, above);
                     }
-                    let tick = copies[copy].tick_max().max(context.tick_max()).0 + 1;
+                    let tick = copies[copy].tick_max().max(context.tick_max()).max(LINE).0 + 1;
                     writes += 1;
                     let request = again.map_or(RequestId(writes), |(request, _)| request);
                     copies[copy].put(
@@ -415,6 +437,10 @@ mod tests {
                         },
                     );
                     last = Some((request, Tick(tick)));
+                }
+                Action::Import { copy, tick } => {
+                    writes += 1;
+                    copies[copy].put(&Context::new(), imported(writes as u64, tick, writes));
                 }
                 Action::Merge { from, to } => {
                     let other = copies[from].clone();
@@ -456,9 +482,41 @@ mod tests {
                     let replaced = copies.iter().any(|other| {
                         sibling.is_covered_by(other.context()) && other.find(sibling.dot).is_none()
                     });
-                    prop_assert_eq!(everywhere.find(sibling.dot).is_some(), !replaced);
+                    let mut all = copies.iter().flat_map(Record::siblings);
+                    let gives_way = sibling.dot.is_imported() && all.any(|other| other.dot > sibling.dot);
+                    prop_assert_eq!(everywhere.find(sibling.dot).is_some(), !replaced && !gives_way);
                 }
             }
+        }
+
+        #[test]
+        fn an_imported_sibling_is_always_alone(actions in vec(action(), 0..40)) {
+            for copy in history(&actions) {
+                prop_assert!(copy.siblings().len() < 2 || copy.siblings().iter().all(|own| !own.dot.is_imported()));
+            }
+        }
+
+        /// Copies of one version arrive in any order, and two of them were amended one after the other.
+        #[test]
+        fn copies_of_one_version_keep_its_last_amendment(ticks in vec(1_u64..4, 3), version in 0_u128..2, locked in 0..4) {
+            let [a, b, c] = [0, 1, 2].map(|number| {
+                let mut copy = imported(number as u64, ticks[number as usize], 7);
+                if number == locked {
+                    copy.content.set_header(AmendedHeader::Lock.name(), "hold=on");
+                }
+                for (tags, by_import) in [("of the source", true), ("of a client", false)].into_iter().take(number as usize) {
+                    copy.content.amend(AmendedHeader::Tags, tags, by_import);
+                }
+                Record::of_version(VersionId(version), copy)
+            });
+            let all = merged(&merged(&a, &b), &c);
+            prop_assert_eq!(&all, &merged(&a, &merged(&b, &c)));
+            prop_assert_eq!(&all, &merged(&merged(&c, &a), &b));
+            prop_assert_eq!(&all, &merged(&all, &b));
+            prop_assert_eq!(all.siblings().len(), 1);
+            let content = &all.siblings()[0].content;
+            prop_assert_eq!(content.header(AmendedHeader::Tags.name()), Some("of a client"));
+            prop_assert!(content.is_amended_by_client(AmendedHeader::Tags));
         }
 
         #[test]

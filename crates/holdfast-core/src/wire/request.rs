@@ -77,6 +77,8 @@ impl Put {
     #[must_use]
     pub const fn needs_round(&self) -> bool {
         let by_value = match self.value {
+            // A round would give it another dot, and let it replace what clients have written (rule M1).
+            PutValue::Imported(_) => return false,
             PutValue::Amendment(_) => true,
             PutValue::Removal { version, .. } => {
                 !version.is_null() && matches!(self.settings.versioning, Versioning::Locked)
@@ -144,6 +146,17 @@ pub enum PutValue {
         /// The body, already on disks if it is large.
         body: StoredBody,
     },
+}
+
+impl PutValue {
+    /// Whether the write stores an object, which needs room on the disk.
+    pub(crate) const fn is_object(&self) -> bool {
+        match self {
+            Self::Object { .. } => true,
+            Self::Imported(imported) => matches!(imported.value, ImportedValue::Object { .. }),
+            _ => false,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,12 +5,13 @@ use holdfast_core::registry::{RegistryEntry, StoredSetting};
 use holdfast_core::types::bucket::{
     AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
 };
-use holdfast_core::types::content::{BodyForm, Content, Manifest, ManifestPart, SiblingKind, StoredBody};
+use holdfast_core::types::content::{BodyForm, Content, Manifest, ManifestPart, Revision, SiblingKind, StoredBody};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::ids::{
     ActorId, BucketId, ChunkId, ClusterId, Dot, NodeId, ObjectKey, PartId, Partition, RequestId, Tick, UploadId,
 };
+use holdfast_core::types::import::ImportState;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::format::record::RowLocal;
@@ -20,6 +21,7 @@ use holdfast_core::wire::request::{ObjectCount, UploadInfo, UploadPart, UploadSt
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_oneof};
+use proptest::sample::select;
 
 /// Numbers of every length, with the limits of varints.
 pub fn number() -> BoxedStrategy<u64> {
@@ -89,14 +91,20 @@ fn body_form() -> BoxedStrategy<BodyForm> {
 
 fn content() -> BoxedStrategy<Content> {
     let kind = prop_oneof![Just(SiblingKind::Value), Just(SiblingKind::Deleted)];
-    (kind, number(), text(), headers(), body_form())
-        .prop_map(|(kind, size, etag, headers, body)| Content {
+    let revised = (any::<u32>(), 0_u8..64, any::<bool>()).prop_map(|(number, headers, is_found)| Revision {
+        number,
+        headers,
+        is_found,
+    });
+    let revision = prop_oneof![3 => Just(Revision::default()), 1 => revised];
+    (kind, number(), text(), headers(), body_form(), revision)
+        .prop_map(|(kind, size, etag, headers, body, revision)| Content {
             kind,
             size,
             etag,
             headers,
             body,
-            revision: Default::default(),
+            revision,
         })
         .boxed()
 }
@@ -202,8 +210,16 @@ pub fn part() -> BoxedStrategy<PartRow> {
 }
 
 pub fn settings() -> BoxedStrategy<BucketSettings> {
-    (any::<u64>(), number(), any::<u16>(), any::<[u8; 3]>(), any::<bool>())
-        .prop_map(|(id, version, shards, [n, r, w], sloppy)| BucketSettings {
+    let import = select(&[ImportState::Never, ImportState::Running, ImportState::Finished]);
+    (
+        any::<u64>(),
+        number(),
+        any::<u16>(),
+        any::<[u8; 3]>(),
+        any::<bool>(),
+        import,
+    )
+        .prop_map(|(id, version, shards, [n, r, w], sloppy, import)| BucketSettings {
             id: BucketId(id),
             version,
             shards,
@@ -213,7 +229,7 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
             sloppy,
             strict: false,
             versioning: Default::default(),
-            import: Default::default(),
+            import,
         })
         .boxed()
 }

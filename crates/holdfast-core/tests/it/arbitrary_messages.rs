@@ -1,11 +1,13 @@
 //! Random messages of every kind.
 
 use holdfast_core::chord::{ChordPeer, Hop};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::announcement::{Announcement, FormerActor, PriorKnowledge};
 use holdfast_core::types::content::Manifest;
 use holdfast_core::types::fingerprint::Fingerprint;
 use holdfast_core::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
-use holdfast_core::types::ids::{ActorId, BucketId, NodeId, PartId, Position, RequestId, Tick};
+use holdfast_core::types::ids::{ActorId, BucketId, NodeId, PartId, Position, RequestId, Tick, VersionId};
+use holdfast_core::types::import::{ImportedValue, ImportedVersion};
 use holdfast_core::types::storage::{ChunkHeader, Space};
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::message::{
@@ -353,10 +355,51 @@ fn announcement() -> BoxedStrategy<Announcement> {
         .boxed()
 }
 
+/// The writes of a copy, and those of others that share their encoding.
+fn of_import() -> BoxedStrategy<PutValue> {
+    let version = || any::<u128>().prop_map(VersionId);
+    let value = prop_oneof![
+        Just(ImportedValue::Deletion),
+        headers().prop_map(|headers| ImportedValue::Marker { headers }),
+        (text(), headers(), stored_body()).prop_map(|(etag, headers, body)| ImportedValue::Object {
+            etag,
+            headers,
+            body
+        }),
+    ];
+    let imported = (version(), tick(), number(), value).prop_map(|(version, tick, date_ms, value)| {
+        PutValue::Imported(Box::new(ImportedVersion {
+            version,
+            tick,
+            date_ms,
+            value,
+        }))
+    });
+    let removal =
+        (version(), any::<[bool; 2]>()).prop_map(|(version, [bypasses_governance, by_import])| PutValue::Removal {
+            version,
+            bypasses_governance,
+            by_import,
+        });
+    let by = select(&[Amender::Client, Amender::Migration, Amender::Import]);
+    let amendment = (version(), any::<u128>(), text(), any::<bool>(), by).prop_map(
+        |(version, sibling, tags, bypasses_governance, by)| {
+            PutValue::Amendment(Box::new(Amendment {
+                version,
+                sibling: RequestId(sibling),
+                change: Change::Tags(tags),
+                bypasses_governance,
+                by,
+            }))
+        },
+    );
+    prop_oneof![imported, removal, amendment].boxed()
+}
+
 fn put() -> BoxedStrategy<Put> {
     let object =
         (text(), headers(), stored_body()).prop_map(|(etag, headers, body)| PutValue::Object { etag, headers, body });
-    let value = prop_oneof![1 => Just(PutValue::Deletion), 3 => object];
+    let value = prop_oneof![1 => Just(PutValue::Deletion), 3 => object, 2 => of_import()];
     (
         settings(),
         object_key(),

@@ -5,6 +5,7 @@ mod arbitrary;
 mod arbitrary_messages;
 mod golden;
 mod hostile;
+mod import_samples;
 mod layout_samples;
 mod limits;
 mod round_samples;

@@ -1,6 +1,7 @@
 //! Every format of rows behind one signature, so that what all formats promise is tested for each.
 
 use holdfast_core::types::codec::DecodeError;
+use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::format::context::{decode_context, encode_context};
 use holdfast_core::wire::format::field::Field;
 use holdfast_core::wire::format::garbage::{decode_garbage, encode_garbage};
@@ -11,7 +12,7 @@ use holdfast_core::wire::format::rows::{
     encode_entry_with, encode_manifest, encode_part, encode_upload,
 };
 
-use crate::{layout_samples, round_samples, samples, version_samples};
+use crate::{import_samples, layout_samples, round_samples, samples, version_samples};
 
 /// Reads bytes, and writes the value again.
 pub type Rewrite = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
@@ -84,17 +85,33 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
         versioned("versions-proposal", &version_samples::proposal()),
         (
             |bytes| decode_row(bytes).map(|(local, record)| encode_row(local, &record).to_vec()),
-            vec![(
-                "row-version",
-                encode_row(samples::local(), &version_samples::version()).to_vec(),
-            )],
+            vec![
+                (
+                    "row-version",
+                    encode_row(samples::local(), &version_samples::version()).to_vec(),
+                ),
+                (
+                    "row-imported",
+                    encode_row(samples::local(), &import_samples::version()).to_vec(),
+                ),
+            ],
         ),
         (
             |bytes| decode_entry_row(bytes).map(|row| encode_entry_with(&row.entry, &row.extensions)),
-            vec![(
-                "entry-bucket-versions",
-                encode_entry_with(&version_samples::lock_bucket(), &[]),
-            )],
+            vec![
+                (
+                    "entry-bucket-versions",
+                    encode_entry_with(&version_samples::lock_bucket(), &[]),
+                ),
+                (
+                    "entry-bucket-importing",
+                    encode_entry_with(&import_samples::bucket(ImportState::Running), &[]),
+                ),
+                (
+                    "entry-bucket-imported",
+                    encode_entry_with(&import_samples::bucket(ImportState::Finished), &[]),
+                ),
+            ],
         ),
         versioned("layout-settled", &layout_samples::settled()),
         versioned("layout-joint", &layout_samples::joint()),

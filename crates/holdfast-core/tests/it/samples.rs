@@ -381,6 +381,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
         .chain(crate::round_samples::messages())
         .chain(crate::layout_samples::messages())
         .chain(crate::version_samples::messages())
+        .chain(crate::import_samples::messages())
     {
         add(name, message);
     }

@@ -32,7 +32,6 @@ const ID: VersionId = VersionId(0x1d1d_0000_0000_0000_0000_0000_0000_0001);
 fn settings() -> BucketSettings {
     BucketSettings {
         versioning: Versioning::Locked,
-        import: Default::default(),
         ..samples::settings()
     }
 }

@@ -32,6 +32,7 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::import::LINE;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
 use crate::types::storage::ReadError;
@@ -353,7 +354,7 @@ impl GetOp {
         holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
         if let Some(asked) = &self.versions {
             self.bodies.retain(|(dot, _)| merged.find(*dot).is_some());
-            if self.settings.has_source() && asked.highest >= LINE {
+            if self.settings.has_source() && asked.highest >= LINE && !step.is_planted(Planted::RemovalUntold) {
                 merged.add_client_mark();
             }
         }

@@ -68,6 +68,11 @@ impl IncomingPut {
         {
             return VersionId(request.0.max(1));
         }
+        if step.is_planted(Planted::CopyGetsNewId)
+            && matches!(&put.value, PutValue::Imported(imported) if !imported.version.is_null())
+        {
+            return VersionId(request.0.max(1));
+        }
         version_of(put, *request, !self.multipart.is_empty())
     }
 
@@ -161,7 +166,9 @@ impl PutOp {
                 is_blind: put.context.is_none() && !put.is_by_import(),
                 is_expiry: put.value == PutValue::Expiry && !step.is_planted(Planted::ExpiryAtPresentTime),
                 fixed_dot: fixed_dot(step, &put.value, *request),
-                is_by_import: put.is_by_import(),
+                marks_removal: settings.has_source()
+                    && !put.is_by_import()
+                    && !step.is_planted(Planted::RemovalUnmarked),
                 becomes_current: put.becomes_current(),
                 waits_for_all: put.wait_all,
                 multipart: multipart.clone(),

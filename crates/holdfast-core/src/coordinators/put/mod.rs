@@ -82,8 +82,9 @@ struct PutRequest {
     is_expiry: bool,
     /// Set for a write whose dot does not come from the clock: a removal, a lifecycle job's marker, or a copy.
     fixed_dot: Option<Dot>,
-    /// A copy from the bucket's source sends the write (rule M1).
-    is_by_import: bool,
+    /// A client writes to a bucket with a source. A plain removal has no tick, so it needs a mark by which an import
+    /// tells it from its own (rule M3).
+    marks_removal: bool,
     /// The write must end up above all versions of its key (rule V3).
     becomes_current: bool,
     /// The client waits for every home, not only for W.
@@ -231,6 +232,10 @@ impl PutOp {
         self.sibling.dot = self.new_dot(step, &mut after, &mut own)?;
         if self.place.version.is_null() {
             after.record.put(&own, self.own_sibling());
+            if step.is_planted(Planted::ImportedSiblingKept) {
+                let siblings = [after.record.siblings(), &[self.own_sibling()]].concat();
+                after.record = Record::from_parts(after.record.context().clone(), siblings);
+            }
         } else {
             after.record.merge(&self.version_record());
             own = Context::new();
@@ -285,6 +290,9 @@ impl PutOp {
             alone = self.version_record();
         } else if let Some(sibling) = record.find(self.sibling.dot) {
             alone.put(&self.own_context, sibling.clone());
+        } else {
+            // An imported sibling has given way at once (rule M2).
+            alone.put(&self.own_context, self.own_sibling());
         }
         let bodies = bodies.into_iter().filter(|(dot, _)| *dot == self.sibling.dot).collect();
         RecordCopy { record: alone, bodies }

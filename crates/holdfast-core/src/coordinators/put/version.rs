@@ -22,6 +22,14 @@ use crate::wire::request::{PutValue, WantedBodies, WriteFault};
 /// version.
 pub(crate) fn fixed_dot(step: &CoordinatorStep<'_>, value: &PutValue, request: RequestId) -> Option<Dot> {
     match value {
+        PutValue::Imported(imported) if step.is_planted(Planted::CopyAtPresentTime) => Some(Dot {
+            tick: Tick::from_millis(step.now().wall_ms),
+            ..imported.dot(request)
+        }),
+        PutValue::Imported(imported) if step.is_planted(Planted::CopyAtSourceTime) => Some(Dot {
+            tick: Tick::from_millis(imported.date_ms).max(imported.tick),
+            ..imported.dot(request)
+        }),
         PutValue::Imported(imported) => Some(imported.dot(request)),
         PutValue::Removal { version, .. } if !version.is_null() => Some(Dot::default()),
         PutValue::ExpiryMarker { above, .. } if step.is_planted(Planted::MarkerAtNextTick) => Some(Dot {
@@ -102,8 +110,7 @@ impl PutOp {
             return Record::of_version(self.place.version, self.own_sibling());
         }
         let mut record = Record::of_version(self.place.version, Sibling::removal(Dot::default()));
-        // A plain removal has no tick, and an import must be able to tell a client's from its own (rule M3).
-        if self.request.settings.has_source() && !self.request.is_by_import {
+        if self.request.marks_removal {
             record.add_client_mark();
         }
         record

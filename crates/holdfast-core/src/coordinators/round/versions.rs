@@ -16,6 +16,7 @@ use crate::replica::step::Step;
 use crate::types::amendment::Amendment;
 use crate::types::condition::Unmet;
 use crate::types::ids::{Dot, RequestId, Tick, VersionId};
+use crate::types::import::LINE;
 use crate::types::paxos::{ROUND_ACTOR, Receipt};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -192,8 +193,10 @@ impl DraftVersions {
         }
         write.check(&found.record)?;
         // Freezes the rank of the matched version. Otherwise the second pass of its put could raise it above the
-        // version that replaces it.
-        let may_rise = |sibling: &&Sibling| sibling.dot.actor != ROUND_ACTOR && !sibling.content.revision.is_found;
+        // version that replaces it. An imported version stays below the line, and a copy may have to move it (rule M1).
+        let may_rise = |sibling: &&Sibling| {
+            sibling.dot.actor != ROUND_ACTOR && !sibling.dot.is_imported() && !sibling.content.revision.is_found
+        };
         if let Some(request) = found.record.shown().filter(may_rise).map(|sibling| sibling.request)
             && let Some(content) = found.record.content_mut(request)
             && !version.is_null()
@@ -232,6 +235,12 @@ impl DraftVersions {
         self.propose_if_stale(write.version);
         let record = self.answers.record(write.version).cloned().unwrap_or_default();
         write.check(&record)?;
+        // The removal by a copy is collected, and the source may show the version again (rule M3).
+        let replaces_copy = write.put.settings.has_source()
+            && record.is_tombstone()
+            && record.tick_max() < LINE
+            && !write.put.is_by_import()
+            && !step.is_planted(Planted::RemovalLeftToCopy);
         match record.shown() {
             Some(held)
                 if !held
@@ -241,7 +250,7 @@ impl DraftVersions {
             {
                 return Err(Unmet::Locked);
             }
-            None if !step.is_planted(Planted::UnreadVersionRemoved) => {}
+            None if !replaces_copy && !step.is_planted(Planted::UnreadVersionRemoved) => {}
             _ => self.propose(RecordCopy {
                 record: Record::of_version(write.version, Sibling::removal(dot)),
                 bodies: Vec::new(),

@@ -109,6 +109,7 @@ fn is_past(step: &ReplicaStep<'_>, record: &Record) -> bool {
 /// Its note goes, so that it does not count as overdue for weeks. The first scrub after the import notes it again.
 fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool {
     let bucket = step.buckets().registry().bucket_by_id(place.bucket);
+    let bucket = bucket.filter(|_| !step.is_planted(Planted::ClientDeletionCollected));
     record.tick_max() >= LINE && bucket.is_some_and(|bucket| bucket.settings.has_source())
 }
 
