@@ -185,6 +185,22 @@ pub enum Situation {
     RemovalsForgotten,
     /// A row of the index of versions rotted.
     IndexRotted,
+    /// Acknowledged writes of an import, by their kind.
+    VersionsCopied,
+    /// A version was copied again, to put it in the source's order (rule M1).
+    CopiesMoved,
+    CopiesRemoved,
+    CopiesAmended,
+    /// A copy left a version out, because a client had changed it.
+    CopiesLeftOut,
+    /// A copy was sent after its import had ended.
+    CopiesOutlivedImport,
+    /// The source's listing lacked versions.
+    ListingsIncomplete,
+    ReadsBySource,
+    /// A read had to copy its key first (rule M6).
+    ReadsAfterCopy,
+    ImportsFinished,
 }
 
 impl Situation {
@@ -339,8 +355,37 @@ impl Situation {
         Self::IndexRotted,
     ];
 
+    /// What runs with imports must meet.
+    pub const OF_IMPORTS: [Self; 25] = [
+        Self::Operations,
+        Self::Faults,
+        Self::PowerCuts,
+        Self::DisksFilled,
+        Self::GatewayHandedOn,
+        Self::WireRoundTrips,
+        Self::TombstonesForgotten,
+        Self::ChunksForgotten,
+        Self::ReadsAnswered,
+        Self::ConditionsUnmet,
+        Self::VersionsWritten,
+        Self::VersionsRemoved,
+        Self::VersionsAmended,
+        Self::LocksObeyed,
+        Self::SettingsRefused,
+        Self::VersionsCopied,
+        Self::CopiesMoved,
+        Self::CopiesRemoved,
+        Self::CopiesAmended,
+        Self::CopiesLeftOut,
+        Self::CopiesOutlivedImport,
+        Self::ListingsIncomplete,
+        Self::ReadsBySource,
+        Self::ReadsAfterCopy,
+        Self::ImportsFinished,
+    ];
+
     /// One more than the number of the last situation.
-    const COUNT: usize = Self::IndexRotted as usize + 1;
+    const COUNT: usize = Self::ImportsFinished as usize + 1;
 }
 
 /// How often each situation was met.

@@ -31,7 +31,9 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
        cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
        cargo xtask sim --versions --seeds N | --seed S                the same with buckets that have versions and locks
-       cargo xtask sim --members [--rounds | --versions] --seeds N    the same while operators change the members
+       cargo xtask sim --imports --seeds N | --seed S                 the same with buckets that are being imported
+       cargo xtask sim --members [--rounds | --versions | --imports] --seeds N
+                                                                      the same while operators change the members
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -148,6 +150,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
     let options = RunOptions {
         rounds: arguments.flag("--rounds"),
         versions: arguments.flag("--versions"),
+        imports: arguments.flag("--imports"),
         members: arguments.flag("--members"),
         planted: arguments.value("--planted-fault").map(fault).transpose()?,
         ..RunOptions::default()
@@ -204,6 +207,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         detail,
         rounds: arguments.flag("--rounds") || usual.rounds,
         versions: arguments.flag("--versions") || usual.versions,
+        imports: arguments.flag("--imports") || usual.imports,
         members: arguments.flag("--members") || usual.members,
         ..RunOptions::default()
     };
@@ -225,6 +229,7 @@ fn all_faults() -> Vec<Planted> {
         &Planted::OF_ROUNDS,
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
+        &Planted::OF_IMPORTS,
     ]
     .concat()
 }
@@ -306,6 +311,7 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
     let kind = match (options.versions, options.rounds) {
+        _ if options.imports => " --imports",
         (true, _) => " --versions",
         (false, true) => " --rounds",
         (false, false) => "",

@@ -59,6 +59,18 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::MarkerCollected, 1),
     (Planted::MarkersLookEmpty, 2),
     (Planted::NewestNameBelieved, 5),
+    (Planted::CopyAtPresentTime, 0),
+    (Planted::CopyAtSourceTime, 0),
+    (Planted::ImportedSiblingKept, 1),
+    (Planted::ClientDeletionCollected, 1),
+    (Planted::RemovalUnmarked, 0),
+    (Planted::ImportNotFenced, 0),
+    (Planted::HintTakesCopy, 74),
+    (Planted::CopyGetsNewId, 0),
+    (Planted::CopyBelieved, 0),
+    (Planted::RemovalUntold, 0),
+    (Planted::RemovalBeforeCopy, 4),
+    (Planted::ListingBelieved, 0),
 ];
 
 /// The seed that caught a fault when the table was last updated.

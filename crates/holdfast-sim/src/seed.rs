@@ -15,6 +15,8 @@ pub struct RunOptions {
     pub rounds: bool,
     /// Run the clients of buckets with versions, whatever `rounds` says.
     pub versions: bool,
+    /// Import buckets from a source, whatever `rounds` and `versions` say.
+    pub imports: bool,
     /// Change the members during the run.
     pub members: bool,
     /// Run only the safety phase, and only until the first violation.
@@ -29,6 +31,7 @@ impl RunOptions {
             planted: Some(fault),
             rounds: Planted::OF_ROUNDS.contains(&fault),
             versions: Planted::OF_VERSIONS.contains(&fault),
+            imports: Planted::OF_IMPORTS.contains(&fault),
             members: Planted::OF_MEMBERS.contains(&fault),
             ..Self::default()
         }
@@ -37,9 +40,13 @@ impl RunOptions {
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
         let plan = SeedPlan::draw(seed);
         let mut plan = if self.members { plan.with_changes() } else { plan };
-        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions) {
+        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions || self.imports) {
             // Operators cannot lower a lock bucket below three copies (rule V8).
             changes.copies_min = changes.copies_min.map(|n| n.max(3));
+        }
+        if self.imports {
+            // An operator, the source, two jobs and three clients.
+            plan.clients = 7;
         }
         plan
     }
@@ -48,6 +55,8 @@ impl RunOptions {
     pub const fn situations(self) -> &'static [Situation] {
         if self.members {
             &Situation::OF_MEMBERS
+        } else if self.imports {
+            &Situation::OF_IMPORTS
         } else if self.versions {
             &Situation::OF_VERSIONS
         } else if self.rounds {

@@ -9,6 +9,7 @@ pub mod contexts;
 pub mod dots;
 pub mod durable;
 pub mod forgotten;
+pub mod imports;
 pub mod layouts;
 pub mod linearizable;
 pub mod listing;
@@ -112,6 +113,22 @@ pub enum Promise {
     LocksKept,
     /// The index of versions on each disk matches the records on that disk.
     IndexFits,
+    /// No copy hides a client's write, or takes its tags away (rules M1, M4).
+    ClientWritesWin,
+    /// No imported sibling stays beside a higher one (rule M2).
+    CopiesGiveWay,
+    /// What a client has deleted during an import does not return (rules M3, M6).
+    DeletionsStay,
+    /// Only homes take a copy, and only until the import has ended (rule M4).
+    CopiesFenced,
+    /// A finished bucket equals its source, apart from clients' writes (rule M4).
+    ImportComplete,
+    /// An imported version has the id, date and ETag that it had at the source (rule M5).
+    IdsKept,
+    /// A read of a key that no client has written shows what the source has (rule M6).
+    SourceAnswers,
+    /// A copy removes only what the source has lost (rule M7).
+    AbsenceProved,
 }
 
 impl Promise {
@@ -136,6 +153,9 @@ impl Promise {
                 | Self::StaleSettingsRefused
                 | Self::AmendmentsKept
                 | Self::LocksKept
+                | Self::ClientWritesWin
+                | Self::ImportComplete
+                | Self::SourceAnswers
         )
     }
 }

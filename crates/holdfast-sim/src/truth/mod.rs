@@ -13,6 +13,7 @@
 //! its coordinator had seen it. The checkers of replacement look from the other side.
 
 mod durable;
+pub mod imports;
 mod index_set;
 mod uploads;
 pub mod versions;

@@ -39,6 +39,7 @@ fn every_hunted_fault_has_a_recorded_seed() {
         &Planted::OF_ROUNDS,
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
+        &Planted::OF_IMPORTS,
     ]
     .concat()
     {

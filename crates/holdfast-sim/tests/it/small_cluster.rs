@@ -117,7 +117,7 @@ pub(crate) struct SmallCluster {
     /// Starts so far. Each is a run of its own.
     pub(crate) starts: u64,
     /// The fault that is planted in each start.
-    fault: Option<Planted>,
+    pub(crate) fault: Option<Planted>,
     /// Changes the configuration of each start.
     configure: fn(&mut NodeConfig),
     /// The node whose disk syncs nothing.

@@ -1,0 +1,297 @@
+//! Imports (rules M1 to M7): what goes wrong without a rule, where seeds would rarely meet it or see only its cause.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use holdfast_core::import::{Unwritten, VersionSummary, admit_write};
+use holdfast_core::registry::system_settings;
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion, tick_of_date};
+use holdfast_core::types::lock::{LOCK_HEADER, Lock, Retention, RetentionMode};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::record::Record;
+use holdfast_core::wire::message::{Message, WritePurpose};
+use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
+use holdfast_sim::imports::job;
+use holdfast_sim::imports::script::{Scene, Script, Wait};
+use holdfast_sim::rng::{Rng, Stream};
+
+use crate::members::MINUTE_MS;
+use crate::one_key::{bucket, etags, four_nodes, must_put, put_without, read, register_bucket, stored, value};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, key};
+
+/// Longer than the nodes need to collect garbage.
+const COLLECTED_MS: u64 = 20 * MINUTE_MS;
+
+const ID: VersionId = VersionId(7);
+
+fn importing(versioning: Versioning) -> BucketSettings {
+    BucketSettings {
+        versioning,
+        import: ImportState::Running,
+        ..value("").settings
+    }
+}
+
+fn with_bucket(fault: Option<Planted>, versioning: Versioning) -> (SmallCluster, [usize; 4]) {
+    let (mut cluster, roles) = four_nodes(fault);
+    register_bucket(&mut cluster, "bucket", importing(versioning));
+    (cluster, roles)
+}
+
+fn plain(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
+    with_bucket(fault, Versioning::Off)
+}
+
+fn versioned(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
+    with_bucket(fault, Versioning::Enabled)
+}
+
+fn locked(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
+    with_bucket(fault, Versioning::Locked)
+}
+
+fn write(versioning: Versioning, what: PutValue) -> Put {
+    Put {
+        settings: importing(versioning),
+        value: what,
+        ..value("")
+    }
+}
+
+/// The value of a copy with the ETag `copy`.
+fn imported(version: VersionId, date_ms: u64, headers: Vec<(String, String)>) -> PutValue {
+    PutValue::Imported(Box::new(ImportedVersion {
+        version,
+        tick: tick_of_date(date_ms),
+        date_ms,
+        value: ImportedValue::Object {
+            etag: "copy".into(),
+            headers,
+            body: StoredBody::Inline(Bytes::from_static(b"copy")),
+        },
+    }))
+}
+
+/// A copy of `k` into a bucket without versions.
+fn copy(date_ms: u64) -> Put {
+    write(Versioning::Off, imported(VersionId::NULL, date_ms, Vec::new()))
+}
+
+/// A removal of [`ID`] that asks to bypass governance retention.
+fn removal(versioning: Versioning, by_import: bool) -> Put {
+    let removal = PutValue::Removal {
+        version: ID,
+        bypasses_governance: true,
+        by_import,
+    };
+    write(versioning, removal)
+}
+
+fn record_of(cluster: &mut SmallCluster, at: usize, version: VersionId) -> Record {
+    let get = Get {
+        settings: importing(Versioning::Enabled),
+        key: key("k"),
+        r: Some(3),
+        bodies: WantedBodies::None,
+        version: Some(version),
+    };
+    match cluster.ask(at, Request::Get(get)) {
+        Answer::Got(got) => got.record,
+        other => panic!("not read: {other:?}"),
+    }
+}
+
+/// Whether the next pass leaves out a version that the source still has.
+fn stays_deleted(cluster: &mut SmallCluster, at: usize, version: VersionId) -> bool {
+    let theirs = VersionSummary {
+        version,
+        is_marker: false,
+        etag: "copy".into(),
+        size: 4,
+        date_ms: 1,
+    };
+    admit_write(&record_of(cluster, at, version), &theirs, tick_of_date(1)) == Err(Unwritten::ChangedHere)
+}
+
+/// Plays the job's last passes against an empty source.
+fn finish(cluster: &mut SmallCluster, at: usize) {
+    let buckets = vec![bucket("bucket", importing(Versioning::Off))];
+    let scene = Scene::new(
+        Rng::new(0, Stream::Workload),
+        cluster.fault,
+        system_settings(4),
+        buckets,
+    );
+    let mut script = Script::new(&Rc::new(RefCell::new(scene)), async |player| {
+        job::finish(player, 0).await
+    });
+    let mut answer = None;
+    for _ in 0..100 {
+        answer = match script.resume(answer) {
+            None => return,
+            Some(Wait::Answer(id, what)) => Some(cluster.ask_as(id.0, at, *what)),
+            Some(Wait::Pause(pause_us)) => {
+                cluster.pass_ms(pause_us / 1_000);
+                None
+            }
+        };
+    }
+    panic!("the import does not end");
+}
+
+/// The copy has read the source before the client wrote, and the source's clock is ahead.
+#[test]
+fn a_slow_copy_hides_no_put() {
+    for fault in [Planted::CopyAtPresentTime, Planted::CopyAtSourceTime] {
+        holds_only_without(fault, plain, |cluster, [a, b, ..]| {
+            must_put(cluster, 1, a, write(Versioning::Off, value("client").value));
+            cluster.pass_ms(2_000);
+            must_put(cluster, 2, b, copy(BEGINNING_MS + 30_000));
+            read(cluster, a, 3) == ["client"]
+        });
+    }
+}
+
+#[test]
+fn a_slow_copy_hides_no_put_in_a_strict_bucket() {
+    let (mut cluster, [a, b, ..]) = plain(None);
+    for (id, mut put) in [(1, write(Versioning::Off, value("client").value)), (2, copy(1))] {
+        put.settings.strict = true;
+        must_put(&mut cluster, id, a, put);
+    }
+    assert_eq!(read(&mut cluster, b, 3), ["client"]);
+}
+
+#[test]
+fn a_slow_copy_leaves_no_sibling() {
+    holds_only_without(Planted::ImportedSiblingKept, plain, |cluster, [a, b, ..]| {
+        must_put(cluster, 1, a, write(Versioning::Off, value("client").value));
+        must_put(cluster, 2, b, copy(1));
+        etags(&stored(cluster, b, "k").expect("stored")) == ["client"]
+    });
+}
+
+#[test]
+fn a_clients_deletion_outlasts_garbage_collection() {
+    holds_only_without(Planted::ClientDeletionCollected, plain, |cluster, [a, ..]| {
+        must_put(cluster, 1, a, write(Versioning::Off, PutValue::Deletion));
+        cluster.pass_ms(COLLECTED_MS);
+        stays_deleted(cluster, a, VersionId::NULL)
+    });
+}
+
+#[test]
+fn a_clients_removal_outlasts_garbage_collection() {
+    holds_only_without(Planted::RemovalUnmarked, versioned, |cluster, [a, ..]| {
+        must_put(cluster, 1, a, write(Versioning::Enabled, imported(ID, 1, Vec::new())));
+        must_put(cluster, 2, a, removal(Versioning::Enabled, false));
+        cluster.pass_ms(COLLECTED_MS);
+        stays_deleted(cluster, a, ID)
+    });
+}
+
+/// The source has lost a version for a while, and shows it again when a client removes it.
+#[test]
+fn a_clients_removal_outlasts_that_of_a_copy() {
+    holds_only_without(Planted::RemovalLeftToCopy, locked, |cluster, [a, ..]| {
+        must_put(cluster, 1, a, write(Versioning::Locked, imported(ID, 1, Vec::new())));
+        must_put(cluster, 2, a, removal(Versioning::Locked, true));
+        must_put(cluster, 3, a, removal(Versioning::Locked, false));
+        cluster.pass_ms(COLLECTED_MS);
+        stays_deleted(cluster, a, ID)
+    });
+}
+
+#[test]
+fn a_stalled_copy_is_refused_after_the_end() {
+    holds_only_without(Planted::ImportNotFenced, plain, |cluster, [a, ..]| {
+        finish(cluster, a);
+        cluster.ask_as(1, a, Request::Put(copy(1)));
+        read(cluster, a, 3).is_empty()
+    });
+}
+
+#[test]
+fn a_copy_that_reads_its_settings_after_the_end_is_refused() {
+    holds_only_without(Planted::CopyWithoutSource, plain, |cluster, [a, ..]| {
+        finish(cluster, a);
+        let mut late = copy(1);
+        (late.settings.version, late.settings.import) = (3, ImportState::Finished);
+        cluster.ask_as(1, a, Request::Put(late));
+        read(cluster, a, 3).is_empty()
+    });
+}
+
+/// The stand-in is cut off when it gets the copy, and neither delivers nor shows its hint until the import has ended.
+#[test]
+fn no_hint_delivers_a_copy_after_the_end() {
+    holds_only_without(Planted::HintTakesCopy, plain, |cluster, [a, b, c, d]| {
+        let mut sloppy = Put { w: Some(1), ..copy(1) };
+        sloppy.settings.sloppy = true;
+        cluster.isolate(d);
+        cluster.ask_as(1, d, Request::Put(sloppy));
+        cluster.loses = |from, to, message| match message {
+            Message::Write(write) => write.purpose == WritePurpose::Handoff,
+            Message::List { .. } => from != to && to == crate::one_key::roles()[3],
+            _ => false,
+        };
+        [a, b, c].into_iter().for_each(|home| cluster.join(d, home));
+        finish(cluster, a);
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(MINUTE_MS);
+        read(cluster, a, 3).is_empty()
+    });
+}
+
+/// A copy has reached only the last home, and the source has deleted the object since.
+#[test]
+fn the_last_pass_finds_a_copy_on_a_single_home() {
+    holds_only_without(Planted::LastPassAsksQuorum, plain, |cluster, [a, b, c, _]| {
+        cluster.part(c, b);
+        put_without(cluster, a, 1, c, Put { w: Some(1), ..copy(1) });
+        cluster.join(c, b);
+        finish(cluster, a);
+        record_of(cluster, a, VersionId::NULL).visible().is_none()
+    });
+}
+
+#[test]
+fn a_repeated_copy_keeps_the_id_and_the_date() {
+    holds_only_without(Planted::CopyGetsNewId, versioned, |cluster, [a, b, ..]| {
+        let ids = [(1, a), (2, b)].map(|(id, at)| {
+            must_put(
+                cluster,
+                id,
+                at,
+                write(Versioning::Enabled, imported(ID, 12_345, Vec::new())),
+            )
+            .version
+        });
+        ids == [ID; 2]
+            && record_of(cluster, a, ID)
+                .visible()
+                .is_some_and(|copy| copy.modified_ms() == 12_345)
+    });
+}
+
+#[test]
+fn a_copy_never_bypasses_governance() {
+    holds_only_without(Planted::CopyBypassesGovernance, locked, |cluster, [a, ..]| {
+        let lock = Lock {
+            retention: Some(Retention {
+                mode: RetentionMode::Governance,
+                until_ms: BEGINNING_MS + COLLECTED_MS,
+            }),
+            ..Lock::default()
+        };
+        let headers = vec![(LOCK_HEADER.to_owned(), lock.encode())];
+        must_put(cluster, 1, a, write(Versioning::Locked, imported(ID, 1, headers)));
+        cluster.ask_as(2, a, Request::Put(removal(Versioning::Locked, true)));
+        record_of(cluster, a, ID).visible().is_some()
+    });
+}
