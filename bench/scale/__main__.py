@@ -12,6 +12,7 @@ from scale import cpu, registry
 from scale.core_lock import core_lock
 from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
+from scale.imports import imports
 from scale.many_objects import many_objects
 from scale.servers import Options
 from scale.slow_reads import slow_reads
@@ -28,9 +29,10 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "garbage": garbage,
     "versions": versions,
     "many-objects": many_objects,
+    "import": imports,
 }
-# Loading its objects takes longer than all the other benchmarks.
-ONLY_BY_NAME = "many-objects"
+# Each of these takes longer than all the other benchmarks.
+ONLY_BY_NAME = ("many-objects", "import")
 
 
 def sizes(text: str) -> tuple[int, ...]:
@@ -54,6 +56,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--minio", type=program, default=shutil.which("minio"), help="MinIO's server, if it is not on the PATH")
     parser.add_argument("--baseline", type=program, help="the build with which small-objects compares")
     parser.add_argument("--objects", type=sizes, default="1000000,10000000", help="the sizes that many-objects compares")
+    parser.add_argument("--import-keys", type=int, help="the small objects that import copies; default: 100000")
+    parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
     parser.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
     parser.add_argument("--publish", metavar="MACHINE", help="write the figures into bench/README.md, as those of this machine")
     return parser.parse_args()
@@ -61,12 +65,13 @@ def parse() -> argparse.Namespace:
 
 def main() -> None:
     given = parse()
-    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick)
+    import_sizes = (given.import_keys, given.import_mib)
+    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick, *import_sizes)
     # The exception stops the servers and removes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     rows: dict[str, list[str]] = {name: [] for name in BENCHMARKS}
     failed = []
-    for name in dict.fromkeys(given.only or [name for name in BENCHMARKS if name != ONLY_BY_NAME]):
+    for name in dict.fromkeys(given.only or [name for name in BENCHMARKS if name not in ONLY_BY_NAME]):
         began = time.monotonic()
         try:
             for figure in BENCHMARKS[name](options):

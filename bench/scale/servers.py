@@ -33,6 +33,8 @@ class Options:
     baseline: str | None
     objects: tuple[int, ...]
     quick: bool
+    import_keys: int | None = None
+    import_mib: int | None = None
 
 
 class Servers:
@@ -40,6 +42,10 @@ class Servers:
 
     def __init__(self, options: Options, access: list[str]) -> None:
         self.generator = [options.bench, *access, "--idle-after=0"]
+
+    def flag(self, name: str) -> str:
+        """The first value that the generator gets as `--name=value`."""
+        return next(word.partition("=")[2] for word in self.generator if word.startswith(f"--{name}="))
 
     def use_first_endpoint(self) -> None:
         others = [word for word in self.generator if word.startswith("--endpoint=")][1:]
@@ -75,6 +81,7 @@ class Cluster(Servers):
     def __init__(self, options: Options, access: list[str], data: Path) -> None:
         super().__init__(options, access)
         environment = dict(line.removeprefix("export ").split("=", 1) for line in (data / "env").read_text().splitlines())
+        self.environment = environment
         self.rest_endpoints = environment["HOLDFAST_REST_ENDPOINTS"].split(",")
         self.pids = [int(pid) for pid in environment["HOLDFAST_PIDS"].split(",")]
         self.token = environment["HOLDFAST_ADMIN_TOKEN"]
@@ -113,11 +120,11 @@ def holdfast(options: Options, data: Path, nodes: int, **settings: object) -> It
 
 
 @contextmanager
-def minio(options: Options, data: Path) -> Iterator[Servers]:
+def minio(options: Options, data: Path, drives: int = MINIO_DRIVES) -> Iterator[Servers]:
     """Starts MinIO on the drives in `data`."""
     assert options.minio
     # `compare.minio` names the drives after the ports.
-    ports = sorted(int(drive.name) for drive in data.glob("[0-9]*")) or free_ports(MINIO_DRIVES)
+    ports = sorted(int(drive.name) for drive in data.glob("[0-9]*")) or free_ports(drives)
     with compare.minio(options.minio, data, ports) as access:
         yield Servers(options, access)
 

@@ -3,8 +3,12 @@
 import os
 import subprocess
 
+import importing
 import pytest
 import stores
+from fixtures.cluster import reserved_ports
+
+pytest.register_assert_rewrite("comparison", "moving")
 
 
 @pytest.fixture
@@ -39,3 +43,26 @@ def holdfast(binary, cluster, work):
         return done
 
     return run
+
+
+@pytest.fixture
+def imports(cluster, holdfast):
+    return importing.Imports(cluster, holdfast)
+
+
+@pytest.fixture
+def gateway(binary, cluster, work):
+    with importing.gateway(binary, cluster, work.parent / "gateway") as endpoint:
+        yield endpoint
+
+
+@pytest.fixture
+def proxy(minio):
+    """A proxy before MinIO. It also shows that Holdfast never writes to a source."""
+    from faulty_proxy import Proxy
+
+    with reserved_ports() as port:
+        started = Proxy(minio, port)
+        yield started
+        started.go_away()
+    assert not started.writes

@@ -35,9 +35,10 @@ class Store:
     programs: Path
     directory: Path
     region: str = "us-east-1"
+    attempts: int = 1
 
     def s3(self, access_key=None, secret_key=None):
-        """A boto3 client that never retries, and sends a checksum only where a test or S3 asks for one."""
+        """A boto3 client that sends a checksum only where a test or S3 asks for one."""
         import boto3
         from botocore.config import Config
 
@@ -49,7 +50,7 @@ class Store:
             region_name=self.region,
             verify=str(self.ca_file) if self.ca_file else None,
             config=Config(
-                retries={"total_max_attempts": 1},
+                retries={"total_max_attempts": self.attempts},
                 s3={"addressing_style": "path"},
                 signature_version="s3v4",
                 proxies={},
@@ -143,7 +144,8 @@ def seaweedfs(directory):
     programs = installed("seaweedfs=4.18")
     directory.mkdir(parents=True)
     with reserved_ports() as port:
-        store = Store(f"http://127.0.0.1:{port}", "admin", secrets.token_hex(16), programs, directory)
+        # SeaweedFS fails some puts while it elects its master and makes a bucket's volumes.
+        store = Store(f"http://127.0.0.1:{port}", "admin", secrets.token_hex(16), programs, directory, attempts=5)
         credentials = [{"accessKey": store.access_key, "secretKey": store.secret_key}]
         identity = {"name": "admin", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List", "Tagging"]}
         (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))

@@ -29,7 +29,14 @@ const PASSED_ON: &[&str] = &[
     "--pids",
 ];
 /// Passed on to the benchmarks at scale as they are.
-const PASSED_TO_SCALE: &[&str] = &["--only", "--minio", "--baseline", "--objects"];
+const PASSED_TO_SCALE: &[&str] = &[
+    "--only",
+    "--minio",
+    "--baseline",
+    "--objects",
+    "--import-keys",
+    "--import-mib",
+];
 
 pub fn run(arguments: &[String]) -> Outcome {
     let program = given_or_built(arguments, "--bench", "holdfast-bench")?;
