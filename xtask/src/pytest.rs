@@ -43,6 +43,7 @@ pub fn console(arguments: &[String]) -> Outcome {
         "tests/console",
         "--only=console",
         "--only=version_pages",
+        "--only=imports_page",
         "--capture=no",
     ];
     run_with(&own, arguments)
