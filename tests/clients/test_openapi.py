@@ -57,6 +57,7 @@ include-operation-id = [
     "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
     "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
     "set_user_quota", "list_lost_objects", "delete_remote", "remote_key",
+    "start_import", "change_import", "import_keys", "finish_import",
 ]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]

@@ -32,6 +32,7 @@ static ROUTES: LazyLock<BTreeMap<String, Vec<RouteInputs>>> = LazyLock::new(|| {
                 (Method::PUT, item.put),
                 (Method::POST, item.post),
                 (Method::DELETE, item.delete),
+                (Method::PATCH, item.patch),
             ];
             let inputs = operations.map(|(method, operation)| Some(RouteInputs::of(method, &operation?)));
             (path, inputs.into_iter().flatten().collect())

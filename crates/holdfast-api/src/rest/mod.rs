@@ -265,6 +265,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("encryption-keys"), _) => "encryption-keys",
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
+        (Some("imports"), _) => "imports",
         (Some("orphans"), _) => "orphans",
         (Some("repair" | "lost-objects"), _) => "repair",
         (Some("free-space"), _) => "free-space",
@@ -297,6 +298,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
 /// All routes, for the router and the OpenAPI document.
 fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
+        .merge(import_resources())
         .merge(version_resources())
         .merge(remote_resources())
         .routes(routes!(openapi::document))
@@ -390,6 +392,14 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::health::live))
         .routes(routes!(cluster::health::ready))
         .routes(routes!(cluster::metrics::read))
+}
+
+fn import_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(buckets::imports::list))
+        .routes(routes!(buckets::imports::start, buckets::imports::change))
+        .routes(routes!(buckets::imports::copy_keys))
+        .routes(routes!(buckets::imports::finish))
 }
 
 fn version_resources() -> OpenApiRouter<Arc<RestState>> {

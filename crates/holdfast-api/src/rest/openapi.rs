@@ -42,6 +42,7 @@ const GRANT: &str = "grant";
         (name = "buckets", description = "Buckets and their settings"),
         (name = "objects", description = "Objects and their metadata"),
         (name = "transfers", description = "Direct transfers from and to the nodes that store the data"),
+        (name = "imports", description = "Filling buckets from other S3 stores. Needs the admin token or the root key"),
         (name = "cluster", description = "Members, layout, location of keys, events, statistics and repair"),
         (name = "keys", description = "Access keys. Need the admin token or the root key"),
         (name = "health", description = "Health checks and metrics. Need no credentials"),
@@ -116,9 +117,10 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
         post,
         delete,
         head,
+        patch,
         ..
     } = item;
-    [get, put, post, delete, head].into_iter().flatten()
+    [get, put, post, delete, head, patch].into_iter().flatten()
 }
 
 /// Adds what all operations share.

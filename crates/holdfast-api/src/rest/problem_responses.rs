@@ -69,6 +69,11 @@ groups! {
     NoSuchPart {
         404 "The bucket, object or upload of the grant no longer exists",
     }
+    /// The source of an import cannot be used.
+    SourceFaults {
+        404 "The remote does not exist",
+        502 "The remote does not answer, lacks the bucket, or refuses the key",
+    }
     /// A gateway was asked for something that only nodes can do.
     NotThisNode {
         501 "This node cannot do this; use another. Or the body has signed chunks, which is not implemented",

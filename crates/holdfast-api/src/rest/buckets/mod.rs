@@ -3,6 +3,7 @@
 
 pub(super) mod configuration;
 pub(super) mod expirations;
+pub(super) mod imports;
 pub(super) mod ownership;
 pub(super) mod policy;
 pub(super) mod remotes;

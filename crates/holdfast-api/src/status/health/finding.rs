@@ -1,7 +1,7 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
 
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::server::conditions::{EVENT_QUEUE_FULL, EVENTS_WAITING};
+use holdfast_objects::server::conditions::{EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED};
 
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -138,7 +138,7 @@ impl FindingKind {
             Self::AllNodesNeeded => "all_nodes_needed",
             Self::EventQueueFull => EVENT_QUEUE_FULL,
             Self::EventsWaiting => EVENTS_WAITING,
-            Self::ImportStalled => "import_stalled",
+            Self::ImportStalled => IMPORT_STALLED,
             Self::SingleCopy => "single_copy",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
         }

@@ -2,6 +2,7 @@
 //!
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
+mod imports;
 mod layout;
 mod orphans;
 mod page;
@@ -72,6 +73,7 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
             late.map_or(0, |late| late.count),
         );
         layout::write(&mut page, node);
+        imports::write(&mut page, &app.backend);
         if let Some(running) = node.running() {
             store::write(&mut page, running);
         }
