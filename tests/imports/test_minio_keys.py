@@ -51,6 +51,7 @@ ANN = "ann@example.org"
 NARROWED = {
     "allow-by-tag": "the policy allow-by-tag loses an Allow",
     "deny-by-tag": "the key deny-by-tag is disabled",
+    "no-secrets": "the policy no-secrets has a Deny of s3:ListBucket",
     "with:colon": "the key with:colon is left out",
 }
 
@@ -125,7 +126,7 @@ def allowed_requests(s3, root):
         ("list_objects_v2", {"Bucket": "home", "Prefix": f"{ANN}/"}),
         ("get_object", {"Bucket": "home", "Key": f"{ANN}/file"}),
         ("put_object", {"Bucket": "home", "Key": f"{ANN}/new"}),
-        ("list_object_versions", {"Bucket": "versions"}),
+        *[("list_object_versions", {"Bucket": bucket}) for bucket in ("versions", "secret")],
         *[(name, old) for name in ("get_object", "get_object_tagging", "delete_object")],
         ("copy_object", {**plain, "Key": "copy", "CopySource": "secret/file"}),
         ("put_object_tagging", {**plain, "Key": f"{ANN}/file", "Tagging": tags}),

@@ -77,13 +77,21 @@ pub(super) fn translate(
                 return Err(inexpressible());
             }
             if its_actions.is_empty() || its_actions.iter().any(|action| actions.contains(action)) {
-                translated.entry(operator).or_insert(Value::Null)[key] = values.into();
+                translated.entry(operator).or_insert(Value::Null)[name] = values.into();
             } else {
                 can_hold &= if_missing;
             }
         }
     }
     Ok(can_hold.then_some(translated))
+}
+
+/// Whether translated conditions let a client list the top of a bucket.
+pub(super) fn admits_empty_prefix(conditions: &Map<String, Value>) -> bool {
+    conditions.iter().all(|(operator, keys)| {
+        let values = texts(&keys["s3:prefix"]);
+        values.is_empty() || values.iter().any(|value| fits(operator, value, "")) != operator.contains("Not")
+    })
 }
 
 fn fits(operator: &str, value: &str, actual: &str) -> bool {

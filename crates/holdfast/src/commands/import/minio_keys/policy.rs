@@ -10,7 +10,7 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
 use super::actions::has_counterpart;
-use super::conditions::{entries, texts};
+use super::conditions::{admits_empty_prefix, entries, texts};
 use super::statement::{SourceStatement, Statement, Subject, policy_text};
 
 /// The actions by which MinIO decides whether a bucket is in a client's list of buckets.
@@ -48,6 +48,11 @@ impl<'a> KeyPolicy<'a> {
                         .filter(|entry| !has_counterpart(entry)),
                 );
             }
+            if source.denies() && source.has_action("ListBucket") && !source.has_action("ListBucketVersions") {
+                notes.insert(format!(
+                    "{label} has a Deny of s3:ListBucket, which here covers listings of versions, too"
+                ));
+            }
             let translated = source.translate().unwrap_or_else(|what| {
                 if source.denies() {
                     self.flaw = Some(format!("{label} has a Deny with {what}, which is widened here"));
@@ -80,17 +85,11 @@ impl<'a> KeyPolicy<'a> {
     /// The text of the policy, and the reason to disable its key.
     pub fn finish(mut self) -> (String, Option<String>) {
         let nothing = policy_text([Statement::everywhere(true, "*").to_json()]);
-        let mut allowed = self
-            .statements
-            .iter()
-            .filter(|it| !it.denies)
-            .flat_map(|it| &it.actions)
-            .peekable();
-        if allowed.peek().is_none() {
+        if self.statements.iter().all(|statement| statement.denies) {
             return (nothing, self.flaw);
         }
         // Without this, Holdfast would list all buckets that the policy names.
-        if !allowed.any(|action| SHOWING_ACTIONS.contains(action)) {
+        if !self.statements.iter().any(shows_buckets) {
             self.statements.push(Statement::everywhere(true, "ListAllMyBuckets"));
         }
         let text = policy_text(self.statements.iter().map(Statement::to_json));
@@ -105,6 +104,13 @@ impl<'a> KeyPolicy<'a> {
             }
         }
     }
+}
+
+/// Whether a statement can put a bucket into a client's list of buckets in MinIO.
+fn shows_buckets(statement: &Statement) -> bool {
+    !statement.denies
+        && statement.actions.iter().any(|action| SHOWING_ACTIONS.contains(action))
+        && admits_empty_prefix(&statement.conditions)
 }
 
 /// The policy that an imported bucket gets.
