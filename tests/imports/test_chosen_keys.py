@@ -81,10 +81,12 @@ def test_a_boundary_binds_a_chosen_key_and_all_that_derives_from_it(cluster, gat
     for s3, rest in servers:
         sts = client("sts", s3, version="v4")
         role = sts.assume_role(RoleArn="arn:aws:iam:::role/all", RoleSessionName="test")
-        clients = [client("s3", s3), client("s3", s3, version="s3")]
+        clients = [client("s3", s3)]
         clients += [client("s3", s3, temporary_key(answer)) for answer in (sts.get_session_token(), role)]
         for one in clients:
             assert (status_of(one.get_object), status_of(one.delete_object)) == (200, 403)
+        # SigV2 is accepted only in URLs and forms.
+        for one in [*clients, client("s3", s3, version="s3")]:
             assert requests.get(one.generate_presigned_url("get_object", {"Bucket": "box", "Key": "file"})).content == b"x"
             form = one.generate_presigned_post("box", "form")
             assert requests.post(form["url"], data=form["fields"], files={"file": b"x"}).status_code == 204

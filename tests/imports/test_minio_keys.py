@@ -15,9 +15,8 @@ SECRET = "a b c d+"
 
 
 def statement(effect, actions, *paths, **more):
-    element = "NotAction" if actions.startswith("not ") else "Action"
-    names = [f"s3:{name}" for name in actions.removeprefix("not ").split()]
-    return {"Effect": effect, element: names, "Resource": [f"arn:aws:s3:::{path}" for path in paths], **more}
+    names = [f"s3:{name}" for name in actions.split()]
+    return {"Effect": effect, "Action": names, "Resource": [f"arn:aws:s3:::{path}" for path in paths], **more}
 
 
 ALL = statement("Allow", "*", "*")
@@ -30,8 +29,8 @@ POLICIES = {
     "objects-only": [statement("Allow", "*", "plain/*", "versions/*")],
     "no-secrets": [ALL, statement("Deny", "ListBucket GetObjectVersion", "secret/*")],
     "no-removals": [ALL, statement("Deny", "DeleteObjectVersion", "*"), statement("Deny", "PutBucketPolicy GetBucketPolicy", "plain")],
-    "all-but-puts": [statement("Allow", "not PutObject", "p*", "*ions/*")],
-    "only-gets": [ALL, statement("Deny", "not GetObject", "*")],
+    "patterns": [statement("Allow", "*", "p*", "*ions/*")],
+    "no-changes": [ALL, statement("Deny", "Put* Delete* Create*", "*")],
     "version-actions": [
         statement("Allow", "GetObjectVersion DeleteObjectVersion ListBucketVersions GetObjectVersionTagging", "versions/*")
     ],
@@ -120,6 +119,8 @@ def is_allowed(call, **arguments):
 
 def allowed_requests(s3, root):
     """The names of the requests that a client is not refused. None of them changes the answer to a later one."""
+    # MinIO resets the connection after it has refused a put, without announcing that.
+    s3.meta.events.register("before-send.s3", lambda request, **_: request.headers.update({"Connection": "close"}))
     version = root.put_object(Bucket="versions", Key="old", Body=b"x")["VersionId"]
     old, plain, tags = {"Bucket": "versions", "Key": "old", "VersionId": version}, {"Bucket": "plain"}, {"TagSet": []}
     calls = [
@@ -172,7 +173,7 @@ def test_every_key_gets_the_answers_of_minio_or_a_named_refusal(minio, cluster, 
         fill(root)
         answers.append({key: allowed_requests(store.s3(key, SECRET), root) for key in ids})
     there, here = answers
-    assert {key for key in ids if not there[key]} == {"new", "diagnostics", "off", "of-off", "former", "stopped-of-ann"}
+    assert {key for key in ids if not there[key]} == {"new", "homes", "diagnostics", "off", "of-off", "former", "stopped-of-ann"}
     assert {key: here[key] - there[key] for key in ids if here[key] - there[key]} == {}
     lost = {key: there[key] - here[key] for key in ids if there[key] - here[key]}
     assert lost.keys() == NARROWED.keys(), lost

@@ -86,6 +86,17 @@ fn actions_keep_the_meaning_that_they_have_in_minio() {
 }
 
 #[test]
+fn exceptions_are_kept() {
+    let (policy, ..) = translated(&[
+        json!({ "Effect": "Allow", "NotAction": "s3:PutObject", "NotResource": "arn:aws:s3:::secret/*" }),
+        json!({ "Effect": "Deny", "NotAction": "s3:GetObject", "Resource": "arn:aws:s3:::archive/*" }),
+    ]);
+    assert!(allows(&policy, "DeleteObject", "one/a") && !allows(&policy, "PutObject", "one/a"));
+    assert!(allows(&policy, "ListBucket", "one") && !allows(&policy, "ListBucket", "secret"));
+    assert!(allows(&policy, "GetObjectVersion", "archive/a") && !allows(&policy, "DeleteObject", "archive/a"));
+}
+
+#[test]
 fn the_name_of_the_user_is_filled_in() {
     let only_for = |name: &str| json!({ "StringLike": { "aws:username": [name] } });
     let (policy, flaw, notes) = translated(&[
