@@ -1,8 +1,8 @@
 //! *No copy hides a client's write, nothing deleted returns, nothing goes that the source still has, and a finished
 //! bucket equals its source apart from clients' writes* (rules M1 to M7).
 //!
-//! A write without a certain answer may or may not have taken effect, so these checkers allow both. The simulated source
-//! never uses an id again, except that of the null version.
+//! A write without a certain answer may or may not have taken effect, so these checkers allow both. The simulated
+//! source never uses an id again, except that of the null version.
 
 use holdfast_core::import::{HeldVersion, VersionSummary};
 use holdfast_core::types::content::AmendedHeader;

@@ -12,7 +12,7 @@ use super::script::Player;
 use crate::coverage::Situation;
 use crate::truth::imports::Stage;
 
-/// Runs passes until all imports have ended. A second job may do the same on another node, and knows nothing of the first.
+/// Runs passes until all imports have ended. A second job does the same, and knows nothing of the first.
 pub(super) async fn keep_copying(player: &Player) {
     loop {
         let all: Vec<BucketSettings> =

@@ -1,7 +1,8 @@
-//! A run with imports. Two jobs copy four buckets from a source that keeps changing, clients use those buckets meanwhile,
-//! and an operator finishes one import after the other.
+//! A run with imports. Two jobs copy four buckets from a source that keeps changing, clients use those buckets
+//! meanwhile, and an operator finishes one import after the other.
 //!
-//! The jobs decide by `holdfast_core::import`, like the real one. Machines, faults and phases are those of [`crate::run`].
+//! The jobs decide by `holdfast_core::import`, like the real one. Machines, faults and phases are those of
+//! [`crate::run`].
 
 mod copy;
 mod disks;

@@ -168,7 +168,7 @@ impl Player {
         self.wait(Wait::Answer(id, Box::new(what))).await
     }
 
-    /// Sends a request, and perhaps repeats it under the same id. `None`: it has failed. An unmet condition is an answer.
+    /// Sends a request, and perhaps repeats it under the same id. `None`: it has failed, other than by a condition.
     pub(super) async fn ask_as(&self, id: RequestId, what: Request) -> Option<Answer> {
         for _ in 0..3 {
             match self.attempt(id, what.clone()).await {
