@@ -3,6 +3,7 @@
 mod allocations;
 mod arbitrary;
 mod arbitrary_messages;
+mod garbage_samples;
 mod golden;
 mod hostile;
 mod import_samples;

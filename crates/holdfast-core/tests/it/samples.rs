@@ -11,7 +11,7 @@ use holdfast_core::types::bucket::{
 use holdfast_core::types::content::{BodyForm, Content, Manifest, ManifestPart, SiblingKind, StoredBody};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::fingerprint::{Digest, Fingerprint};
-use holdfast_core::types::garbage::{ChunkRange, GarbageBody, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
+use holdfast_core::types::garbage::GarbageBody;
 use holdfast_core::types::ids::{
     ActorId, BucketId, ChunkId, ClusterId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, Tick,
     UploadId,
@@ -376,8 +376,9 @@ pub fn messages() -> Vec<(String, Envelope)> {
     for (name, message) in range_messages() {
         add(name, message);
     }
-    for (name, message) in gc_messages()
+    for (name, message) in member_messages()
         .into_iter()
+        .chain(crate::garbage_samples::messages())
         .chain(crate::round_samples::messages())
         .chain(crate::layout_samples::messages())
         .chain(crate::version_samples::messages())
@@ -669,36 +670,7 @@ pub fn garbage_body() -> GarbageBody {
     }
 }
 
-fn lives() -> Tombstone {
-    let lives = vec![(ActorId(3), Tick(4)), (ActorId(5), Tick(6))];
-    Tombstone {
-        place: place(),
-        over: TombstoneKind::Lives(lives),
-        digest: Digest(*b"0123456789abcdef"),
-        homes: 3,
-    }
-}
-
-fn tombstones() -> Vec<Tombstone> {
-    let tombstone = |over| Tombstone {
-        place: place(),
-        over,
-        digest: Digest(*b"0123456789abcdef"),
-        homes: 3,
-    };
-    vec![
-        tombstone(TombstoneKind::Record),
-        tombstone(TombstoneKind::Upload(UploadId(5))),
-    ]
-}
-
-fn gc_messages() -> Vec<(&'static str, Message)> {
-    let ask = |ask| Message::GcRequest { op: OP, ask };
-    let reply = |collected| Message::GcReply {
-        op: OP,
-        result: Ok(collected),
-    };
-    let part = PartId(0x0f0e_0d0c_0b0a_0908_0706_0504_0302_0100);
+fn member_messages() -> Vec<(&'static str, Message)> {
     vec![
         (
             "claim",
@@ -762,34 +734,6 @@ fn gc_messages() -> Vec<(&'static str, Message)> {
                 }),
             ),
         ),
-        ("collect-named", ask(GcRequest::Named(vec![(place(), part)]))),
-        (
-            "collect-hints",
-            ask(GcRequest::Hints(vec![Partition(1), Partition(513)])),
-        ),
-        (
-            "collect-remove",
-            ask(GcRequest::Remove(vec![ChunkRange {
-                part,
-                from: 1,
-                to: 1_025,
-            }])),
-        ),
-        ("collect-remnants", ask(GcRequest::Tombstones(tombstones()))),
-        ("collect-remnant-lives", ask(GcRequest::Tombstones(vec![lives()]))),
-        ("collect-erase-remnants", ask(GcRequest::Erase(tombstones()))),
-        ("collect-reply-otherwise", reply(GcReply::Otherwise(vec![0, 63]))),
-        ("collect-forget", ask(GcRequest::Forget(vec![place().row_key()]))),
-        ("collect-reply-named", reply(GcReply::Named(vec![part]))),
-        (
-            "collect-reply-hints",
-            reply(GcReply::Hints(HintsHeld {
-                run: 7,
-                wall_ms: 1_700_000_000_123,
-                partitions: vec![(Partition(1), true, 3), (Partition(513), false, 4)],
-            })),
-        ),
-        ("collect-reply-done", reply(GcReply::Done)),
     ]
 }
 
