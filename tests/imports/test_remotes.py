@@ -166,7 +166,7 @@ def test_a_path_with_a_colon_stays_local(proxy, holdfast, work):
     assert "there is no remote typo" in holdfast("cp", "typo:photos/a", "hf://photos", check=False).stderr
 
 
-@pytest.mark.parametrize("maker", ["minio", pytest.param("minio", marks=pytest.mark.minio(tls=True), id="minio-tls"), "seaweedfs", "garage"])
+@pytest.mark.parametrize("maker", ["minio", pytest.param("minio", marks=pytest.mark.minio(tls=True), id="tls"), "seaweedfs", "garage"])
 def test_set_names_the_cause_of_a_failure(request, maker, holdfast, cluster, work):
     store = request.getfixturevalue(maker)
     (work / "wrong").write_text("wrong-secret")
