@@ -28,17 +28,17 @@ impl EtagCheck {
         let etag = etag_of(response).filter(|_| !response.headers().contains_key(KMS_KEY_HEADER))?;
         let (digest, count) = etag.split_once('-').unwrap_or((&etag, "0"));
         from_hex::<16>(digest)?;
-        let mut parts = Vec::new();
-        let mut bytes_left = response.content_length()?;
-        for number in 1..=count.parse::<u16>().ok()? {
-            let call = S3Request::version(Method::Head, object).ok()?;
-            let head = s3.send(call.query("partNumber", number.to_string())).await.ok()?;
-            let bytes: u64 = head.headers().get("content-length")?.to_str().ok()?.parse().ok()?;
-            // A store that ignores `partNumber` answers with the whole length each time.
-            bytes_left = bytes_left.checked_sub(bytes)?;
-            parts.push(bytes);
+        let (count, size) = (count.parse().ok()?, response.content_length()?);
+        if count == 0 {
+            return Some(Self::new(etag, Vec::new()));
         }
-        (parts.is_empty() || bytes_left == 0).then(|| Self::new(etag, parts))
+        // SeaweedFS 4.18 ignores `partNumber` in a HEAD, but not in a GET.
+        for method in [Method::Head, Method::Get] {
+            if let Some(parts) = part_lengths(s3, object, method, count, size).await {
+                return Some(Self::new(etag, parts));
+            }
+        }
+        None
     }
 
     fn new(etag: String, parts: Vec<u64>) -> Self {
@@ -74,6 +74,20 @@ impl EtagCheck {
         };
         found.eq_ignore_ascii_case(&self.etag)
     }
+}
+
+/// Asks for each part without reading its body. `None` unless the lengths add up to `size`.
+async fn part_lengths(s3: &S3Client, object: &HfUri, method: Method, count: u16, size: u64) -> Option<Vec<u64>> {
+    let (mut parts, mut bytes_left) = (Vec::new(), size);
+    for number in 1..=count {
+        let call = S3Request::version(method, object).ok()?;
+        let answer = s3.send(call.query("partNumber", number.to_string())).await.ok()?;
+        let bytes: u64 = answer.headers().get("content-length")?.to_str().ok()?.parse().ok()?;
+        // A store that ignores `partNumber` answers with the whole length each time.
+        bytes_left = bytes_left.checked_sub(bytes)?;
+        parts.push(bytes);
+    }
+    (bytes_left == 0).then_some(parts)
 }
 
 #[cfg(test)]
