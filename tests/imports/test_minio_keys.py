@@ -157,6 +157,8 @@ def store_of(cluster, minio):
 
 
 def import_keys(minio, holdfast, work):
+    # The command refuses a source without buckets.
+    minio.s3().create_bucket(Bucket="first")
     minio.mc("admin", "cluster", "iam", "export", "old", cwd=work)
     holdfast("remote", "set", "old", *minio.remote_arguments())
     return holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
