@@ -17,7 +17,7 @@ use crate::wire::format::encoded::EncodedRecord;
 
 /// What a listing tells of a version or a marker.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VersionSummary {
+pub struct VersionFacts {
     pub version: VersionId,
     pub is_marker: bool,
     pub etag: String,
@@ -29,7 +29,7 @@ pub struct VersionSummary {
 /// A version or a marker that this cluster shows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldVersion {
-    pub summary: VersionSummary,
+    pub summary: VersionFacts,
     pub dot: Dot,
     /// It has been locked, so no copy may write it again (rule V8).
     pub is_fixed: bool,
@@ -63,7 +63,7 @@ pub enum Unwritten {
 
 /// Who answers a read of the current version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Authority {
+pub enum ReadAuthority {
     /// A client's write is current.
     Cluster,
     /// No client has changed the key.
@@ -72,7 +72,7 @@ pub enum Authority {
     ClusterAfterCopy,
 }
 
-impl VersionSummary {
+impl VersionFacts {
     /// Whether both describe the same write. The id of the null version is reused, so its date counts, too. Some
     /// answers of S3 give dates in whole seconds.
     #[must_use]
@@ -91,7 +91,7 @@ impl HeldVersion {
         let has_had_lock = shown.content.revision.headers & AmendedHeader::Lock as u8 != 0
             || shown.content.headers().any(|(name, _)| name == LOCK_HEADER);
         Some(Self {
-            summary: VersionSummary {
+            summary: VersionFacts {
                 version,
                 is_marker: shown.content.kind == SiblingKind::Marker,
                 etag: shown.content.etag.into(),
@@ -107,7 +107,7 @@ impl HeldVersion {
 
 /// The steps that make the imported versions of a key equal to the source's, which are given oldest first.
 #[must_use]
-pub fn plan_copy(source: &[VersionSummary], held: &[HeldVersion]) -> Vec<CopyStep> {
+pub fn plan_copy(source: &[VersionFacts], held: &[HeldVersion]) -> Vec<CopyStep> {
     let mut unlisted: BTreeMap<VersionId, &HeldVersion> = held.iter().map(|own| (own.summary.version, own)).collect();
     let (mut steps, mut previous) = (Vec::new(), Tick(0));
     for (index, theirs) in source.iter().enumerate() {
@@ -144,7 +144,7 @@ pub fn plan_copy(source: &[VersionSummary], held: &[HeldVersion]) -> Vec<CopySte
 
 /// Checks a planned write against the version's record, which also shows the deletions that listings hide. Returns
 /// the tick to write with.
-pub fn admit_write(record: &Record, theirs: &VersionSummary, planned: Tick) -> Result<Tick, Unwritten> {
+pub fn admit_write(record: &Record, theirs: &VersionFacts, planned: Tick) -> Result<Tick, Unwritten> {
     if record.tick_max() >= LINE {
         return Err(Unwritten::ChangedHere);
     }
@@ -164,12 +164,12 @@ pub fn admit_write(record: &Record, theirs: &VersionSummary, planned: Tick) -> R
 
 /// Judges the record that a get of the current version has returned.
 #[must_use]
-pub fn authority(record: &Record, has_versions: bool) -> Authority {
+pub fn authority(record: &Record, has_versions: bool) -> ReadAuthority {
     let current = if has_versions { record.shown() } else { record.newest() };
     match current {
-        Some(sibling) if !sibling.dot.is_imported() => Authority::Cluster,
-        _ if record.tick_max() >= LINE => Authority::ClusterAfterCopy,
-        _ => Authority::Source,
+        Some(sibling) if !sibling.dot.is_imported() => ReadAuthority::Cluster,
+        _ if record.tick_max() >= LINE => ReadAuthority::ClusterAfterCopy,
+        _ => ReadAuthority::Source,
     }
 }
 
@@ -181,8 +181,8 @@ mod tests {
     use crate::types::import::imported_dot;
     use crate::types::record::Sibling;
 
-    fn at_source(id: u128, date_ms: u64) -> VersionSummary {
-        VersionSummary {
+    fn at_source(id: u128, date_ms: u64) -> VersionFacts {
+        VersionFacts {
             version: VersionId(id),
             is_marker: false,
             etag: "etag".into(),
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn only_the_null_version_can_get_other_content() {
         for (id, step) in [(0, write(0, 9_001)), (1, CopyStep::OtherContent { index: 0 })] {
-            let changed = VersionSummary {
+            let changed = VersionFacts {
                 etag: "other".into(),
                 ..at_source(id, 1)
             };

@@ -221,7 +221,7 @@ fn require_verified(report: &ImportReport, accepts_conflicts: bool) -> RequestRe
 }
 
 /// Makes every home refuse the copies that began before now (rule M4). Clients' writes are repeated (rule V4).
-async fn fence(backend: &Backend, bucket: &Bucket, state: ImportState) -> BackendResult<Arc<Bucket>> {
+pub(crate) async fn fence(backend: &Backend, bucket: &Bucket, state: ImportState) -> BackendResult<Arc<Bucket>> {
     let raise = |row: &mut Bucket| {
         if row.settings.has_source() {
             (row.settings.import, row.versions.changed_in) = (state, row.settings.version + 1);

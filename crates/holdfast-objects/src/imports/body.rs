@@ -120,7 +120,7 @@ impl BodyCopy<'_> {
         }
         drop(fetched);
         if parts.is_empty() || end < summary.size {
-            // SeaweedFS ignores part numbers, and MinIO refuses some if the upload had gaps. The rest becomes one part.
+            // Not every store serves parts, and MinIO refuses some if the upload had gaps. The rest becomes one part.
             let rest = self
                 .fetch_part(&object, parts.len() as u16 + 1, Some(end), key.clone())
                 .await?;

@@ -12,7 +12,7 @@ use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::types::content::Content;
 use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick, VersionId};
-use holdfast_core::types::import::{ImportedValue, ImportedVersion};
+use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE};
 use holdfast_core::types::lock::Lock;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::format::encoded::EncodedRecord;
@@ -143,7 +143,7 @@ impl KeyCopy<'_> {
         let mut errors = VersionErrors(None);
         for own in &mut held {
             let is_inspected = [Inspected::All, Inspected::One(own.summary.version)].contains(&self.inspected);
-            if is_inspected && own.dot.is_imported() {
+            if is_inspected && (own.dot.is_imported() || own.summary.version.is_null()) {
                 errors.keep(self.inspect(own, outcome).await)?;
             }
         }
@@ -199,7 +199,7 @@ impl KeyCopy<'_> {
         if !listed.is_empty() {
             return Ok(listed);
         }
-        let current = self.source.head(self.target.key, None).await?;
+        let current = self.source.head_exact(self.target.key, None).await?;
         outcome.unlisted += u64::from(current.is_some());
         Ok(Vec::from_iter(current.map(|object| object.version)))
     }
@@ -213,6 +213,16 @@ impl KeyCopy<'_> {
             .record)
     }
 
+    /// Counts it as a change if the homes differ. The read then begins a repair, which the next pass confirms (rule M4).
+    /// Homes that all hold a client's write may differ, because no copy matters there any more.
+    async fn compared_record(self, version: VersionId, outcome: &mut CopyOutcome) -> ImportResult<Record> {
+        let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
+        let is_changed_everywhere = got.clocks.iter().all(|(_, context)| context.tick_max() >= LINE);
+        let differ = got.clocks.windows(2).any(|pair| pair[0].1 != pair[1].1);
+        outcome.changes += u64::from(differ && !is_changed_everywhere);
+        Ok(got.record)
+    }
+
     const fn can_lock(self, version: VersionId) -> bool {
         matches!(self.target.bucket.settings.versioning, Versioning::Locked) && !version.is_null()
     }
@@ -220,12 +230,10 @@ impl KeyCopy<'_> {
     /// Compares what listings do not show, and amends tags and locks.
     async fn inspect(self, own: &mut HeldVersion, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let version = own.summary.version;
-        let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
-        let Some(sibling) = got.record.shown().filter(|sibling| sibling.dot.is_imported()) else {
+        let record = self.compared_record(version, outcome).await?;
+        let Some(sibling) = record.shown().filter(|sibling| sibling.dot.is_imported()) else {
             return Ok(());
         };
-        // This read has begun a read repair, whose result the next pass confirms (rule M4).
-        outcome.changes += u64::from(got.clocks.windows(2).any(|pair| pair[0].1 != pair[1].1));
         if own.summary.is_marker {
             return Ok(());
         }
@@ -260,10 +268,14 @@ impl KeyCopy<'_> {
 
     async fn write(self, theirs: &SourceVersion, planned: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let SourceVersion { id, summary } = theirs;
-        let record = self.record(summary.version).await?;
+        let record = self.compared_record(summary.version, outcome).await?;
         let tick = match admit_write(&record, summary, planned) {
             Ok(tick) => tick,
-            Err(Unwritten::Present) => return Ok(()),
+            // The listing was outdated, so this pass proves nothing about the key.
+            Err(Unwritten::Present) => {
+                outcome.changes += 1;
+                return Ok(());
+            }
             Err(Unwritten::ChangedHere) => {
                 outcome.is_conflict |= summary.version.is_null() && record.tick_max().millis() < summary.date_ms;
                 return Ok(());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_core::import::VersionSummary;
+use holdfast_core::import::VersionFacts;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,7 @@ pub(super) struct PartNotes<'a> {
 }
 
 impl<'a> PartNotes<'a> {
-    pub(super) async fn load(target: RecordRef<'a>, version: &VersionSummary, parts: u16) -> ImportResult<Self> {
+    pub(super) async fn load(target: RecordRef<'a>, version: &VersionFacts, parts: u16) -> ImportResult<Self> {
         let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
         let name = format!("{} {} {}", version.version, version.etag, target.key);
         let mut notes = Self {

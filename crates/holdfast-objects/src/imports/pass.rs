@@ -364,9 +364,8 @@ impl PassContext {
             .lock_key(self.bucket.settings.id, &listed.key)
             .await;
         loop {
-            let before = outcome.copied.versions;
-            // A failed attempt is no change, and the next one counts the rest again.
-            (outcome.changes, outcome.unlisted, outcome.deferred_deletions) = (before, 0, 0);
+            // Each attempt counts these again. Changes stay counted, because a write that failed may still take effect.
+            (outcome.unlisted, outcome.deferred_deletions) = (0, 0);
             let Err(error) = self.copy_once(listed, attempt == 0, &mut outcome).await else {
                 *self.failure.lock() = None;
                 return outcome;
@@ -380,7 +379,7 @@ impl PassContext {
             };
             if own_failures >= ATTEMPTS_MAX {
                 *self.failure.lock() = None;
-                (outcome.problem, outcome.changes) = (Some(error.to_string()), outcome.copied.versions);
+                outcome.problem = Some(error.to_string());
                 return outcome;
             }
             self.back_off(&error, &mut attempt).await;

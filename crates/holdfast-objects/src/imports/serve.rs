@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::import::{Authority, HeldVersion, authority};
+use holdfast_core::import::{HeldVersion, ReadAuthority, authority};
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::content::{BodyForm, Content, DATE_HEADER, SiblingKind, StoredBody};
@@ -34,11 +34,18 @@ use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceVersion, id_at_source};
 use crate::attributes::StoredHeaders;
-use crate::error::BackendResult;
+use crate::error::{BackendResult, OperationError};
 use crate::records::RecordRef;
 
 /// How long a request waits for the source, or for the copy of its key. SDKs wait longer for an answer.
 const WAIT_MAX: Duration = Duration::from_secs(15);
+
+const COPIES_FOR_ROUND_MAX: usize = 4;
+
+fn being_copied() -> OperationError {
+    let message = "The bucket is being imported, and this key is being copied. Please try again.";
+    SlowDown.because(message).into()
+}
 
 pub(super) async fn in_time<T>(asked: impl Future<Output = ImportResult<T>>) -> BackendResult<T> {
     let late = |_| ImportError::Unreachable(format!("no answer within {} s", WAIT_MAX.as_secs()));
@@ -100,12 +107,12 @@ impl RecordRef<'_> {
     async fn read_beside_source(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         let mut got = self.read(r, bodies).await?;
         match self.authority(&got.record) {
-            Authority::Cluster => {}
-            Authority::ClusterAfterCopy => {
+            ReadAuthority::Cluster => {}
+            ReadAuthority::ClusterAfterCopy => {
                 self.copy_and_wait(Inspected::None).await?;
                 got = self.read(r, bodies).await?;
             }
-            Authority::Source => {
+            ReadAuthority::Source => {
                 if let Some(record) = in_time(self.differing_record(&got.record)).await? {
                     (got.record, got.bodies) = (record, Vec::new());
                 }
@@ -114,10 +121,10 @@ impl RecordRef<'_> {
         Ok(got)
     }
 
-    fn authority(self, record: &Record) -> Authority {
+    fn authority(self, record: &Record) -> ReadAuthority {
         match self.version {
-            Some(_) if record.tick_max() >= LINE => Authority::Cluster,
-            Some(_) => Authority::Source,
+            Some(_) if record.tick_max() >= LINE => ReadAuthority::Cluster,
+            Some(_) => ReadAuthority::Source,
             None => authority(record, self.bucket.settings.versioning.has_versions()),
         }
     }
@@ -141,7 +148,7 @@ impl RecordRef<'_> {
                 }
             }
         };
-        let Some(theirs) = source.head(self.key, id.as_deref()).await? else {
+        let Some(theirs) = source.head_exact(self.key, id.as_deref()).await? else {
             return Ok(own.visible().map(|_| Record::new()));
         };
         let summary = &theirs.version.summary;
@@ -177,34 +184,37 @@ impl RecordRef<'_> {
         }
         Box::pin(async {
             let record = self.read(None, WantedBodies::None).await?.record;
-            if self.authority(&record) == Authority::Cluster {
+            if self.authority(&record) == ReadAuthority::Cluster {
                 return Ok(());
             }
-            self.copy_and_wait(Inspected::One(self.version.unwrap_or(record.version())))
-                .await
+            // A round changes only a version that its majority holds (rule V8). A copy that changes nothing shows that.
+            let is_for_round = self.version.is_some() && self.bucket.settings.versioning == Versioning::Locked;
+            let inspected = Inspected::One(self.version.unwrap_or(record.version()));
+            for _ in 0..COPIES_FOR_ROUND_MAX {
+                if self.copy_and_wait(inspected).await?.changes == 0 || !is_for_round {
+                    return Ok(());
+                }
+            }
+            Err(being_copied())
         })
         .await
     }
 
     /// The copy goes on if the wait ends first, so a retry of the request finds it done.
-    async fn copy_and_wait(self, inspected: Inspected) -> BackendResult<()> {
-        let slow = || SlowDown.because("The bucket is being imported, and this key is being copied. Please try again.");
-        let copy = self.spawn_copy(inspected, u64::MAX).ok_or_else(slow)?;
-        Ok(timeout(WAIT_MAX, copy)
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .ok_or_else(slow)??)
+    async fn copy_and_wait(self, inspected: Inspected) -> BackendResult<CopyOutcome> {
+        let copy = self.spawn_copy(inspected, u64::MAX).ok_or_else(being_copied)?;
+        let ended = timeout(WAIT_MAX, copy).await.ok().and_then(Result::ok);
+        Ok(ended.ok_or_else(being_copied)??)
     }
 
     /// `None`: too many copies for clients are under way. A pass will reach the key.
-    fn spawn_copy(self, inspected: Inspected, deletion_budget: u64) -> Option<JoinHandle<ImportResult<()>>> {
+    fn spawn_copy(self, inspected: Inspected, deletion_budget: u64) -> Option<JoinHandle<ImportResult<CopyOutcome>>> {
         let (backend, turn) = self.backend.imports.admit_copy(deletion_budget > 0)?;
         let (bucket, key) = (self.bucket.clone(), self.key.to_owned());
         Some(tokio::spawn(async move {
             let _turn = turn;
             let target = RecordRef::new(&backend, &bucket, &key);
-            target.copy_now(inspected, deletion_budget).await.map(drop)
+            target.copy_now(inspected, deletion_budget).await
         }))
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_core::import::{CopyStep, HeldVersion, VersionSummary, plan_copy};
+use holdfast_core::import::{CopyStep, HeldVersion, VersionFacts, plan_copy};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::{LINE, tick_of_date};
 use holdfast_core::types::record::Record;
@@ -156,7 +156,7 @@ async fn current_object(key: RecordRef<'_>, mut sides: BothSides) -> BackendResu
     // A listing of objects has no version ids.
     let is_same = |held: HeldVersion, theirs: &SourceVersion| {
         let version = theirs.summary.version;
-        VersionSummary {
+        VersionFacts {
             version,
             ..held.summary
         }

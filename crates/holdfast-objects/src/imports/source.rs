@@ -213,6 +213,11 @@ async fn send(request: Option<RequestBuilder>) -> ImportResult<Response> {
     }
     let (code, message) = remote::error_of(&document(response).await?).unwrap_or_default();
     let [code, message] = [code, message].map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
+    // AWS and MinIO have no code of its own for this.
+    if message.contains("stored using a form of Server Side Encryption") {
+        let why = "the object is encrypted by a customer's key (SSE-C), so only a client that has this key can copy it";
+        return Err(ImportError::Unsupported(why.into()));
+    }
     let message = message.trim_end_matches('.').to_owned();
     Err(ImportError::Refused { status, code, message })
 }

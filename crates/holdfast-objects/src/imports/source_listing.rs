@@ -9,7 +9,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::remote::{RemoteEntry, RemotePage};
 
 use super::source::{ImportError, ImportResult, Source, bucket_call, parsed};
-use super::source_object::SourceVersion;
+use super::source_object::{SourceObject, SourceVersion};
 
 /// Most keys have few versions, and the rest of a page about one key is wasted on others with that prefix.
 const SINGLE_KEY_ENTRIES: u32 = 32;
@@ -186,6 +186,16 @@ impl Source<'_> {
             }
             walk.page_entries = PAGE_ENTRIES_MAX;
         }
+    }
+
+    /// Like [`Self::head`], for a key that a client has chosen. A source or its proxy may read `a/../b` or `a//b` as another
+    /// key, which the client's policy may not cover. So such a key counts only if the source lists it.
+    pub(super) async fn head_exact(self, key: &str, version_id: Option<&str>) -> ImportResult<Option<SourceObject>> {
+        let is_ambiguous = key.split(['/', '\\']).any(|segment| matches!(segment, "" | "." | ".."));
+        if is_ambiguous && self.list_key(key).await?.is_empty() {
+            return Ok(None);
+        }
+        self.head(key, version_id).await
     }
 
     /// Whether the source answers at all, so that a failure must be that of one object.

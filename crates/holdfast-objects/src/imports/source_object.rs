@@ -1,6 +1,6 @@
 //! One version at the source: whether it exists, and what the headers of its answers say about it.
 
-use holdfast_core::import::VersionSummary;
+use holdfast_core::import::VersionFacts;
 use holdfast_core::types::content::Content;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::import::ID_HEADER;
@@ -27,13 +27,13 @@ use crate::remotes::SourceCall;
 pub(crate) struct SourceVersion {
     /// Its id there.
     pub(super) id: String,
-    pub(super) summary: VersionSummary,
+    pub(super) summary: VersionFacts,
 }
 
 impl SourceVersion {
     pub(super) fn listed(entry: RemoteEntry) -> Self {
         Self {
-            summary: VersionSummary {
+            summary: VersionFacts {
                 version: VersionId::of_source(&entry.version_id),
                 is_marker: entry.is_marker,
                 etag: entry.etag,
@@ -160,7 +160,7 @@ impl Source<'_> {
         let id = asked_id.or(told_id.as_deref()).unwrap_or("null").to_owned();
         let date_s = value(answer, LAST_MODIFIED).and_then(|date| parse_http_date(&date));
         let size = value(answer, CONTENT_LENGTH).and_then(|length| number(&length));
-        let summary = VersionSummary {
+        let summary = VersionFacts {
             version: VersionId::of_source(&id),
             is_marker: false,
             etag: value(answer, ETAG).unwrap_or_default().trim_matches('"').to_owned(),

@@ -170,6 +170,8 @@ pub struct ImportProgress {
     pub(crate) fence: u64,
     pub(crate) unequal_passes: u32,
     pub(crate) verdict: Option<Verdict>,
+    /// The fence behind which the last verifying pass began. Each needs its own, because an earlier one's writes may be late.
+    pub(crate) fence_used: u64,
 }
 
 impl ImportProgress {

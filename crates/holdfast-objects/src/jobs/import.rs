@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::import::ImportState;
 use holdfast_node::clock::unix_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::runner::Job;
 use super::{await_registry, is_mine};
-use crate::admin::imports::unsettled;
+use crate::admin::imports::{fence, unsettled};
 use crate::backend::{Backend, RunningImport};
 use crate::imports::pass::Pass;
 use crate::imports::source::{ImportError, ImportResult, Source, set_has_versions, versioning_at};
@@ -204,7 +205,10 @@ impl ImportRun {
     ) -> ImportResult<Option<(String, Instant)>> {
         let mut running = match self.pass.take() {
             Some(running) => running,
-            None => self.begin_pass(backend, progress).await?,
+            None => match self.begin_pass(backend, progress).await? {
+                Some(running) => running,
+                None => return Ok(None),
+            },
         };
         let orders = &self.plan.orders;
         let is_over = running
@@ -237,7 +241,12 @@ impl ImportRun {
         Ok(None)
     }
 
-    async fn begin_pass(&self, backend: &Arc<Backend>, progress: &mut ImportProgress) -> ImportResult<RunningPass> {
+    /// `None`: a new fence was needed, which changes the plan.
+    async fn begin_pass(
+        &self,
+        backend: &Arc<Backend>,
+        progress: &mut ImportProgress,
+    ) -> ImportResult<Option<RunningPass>> {
         let ImportPlan { bucket, orders } = &self.plan;
         follow_versioning(backend, bucket).await?;
         if progress.fence != orders.fence {
@@ -249,21 +258,29 @@ impl ImportRun {
             progress.deletion_budget = std::mem::take(&mut progress.deletions_held);
             progress.position = None;
         }
-        if progress.position.is_none() || progress.is_unsorted {
-            (progress.position, progress.running) = (Some(String::new()), PassFindings::default());
-        }
         let verifies = progress.is_verifying(orders);
         if let Some(why) = unsettled(backend, None).filter(|_| verifies) {
             progress.position = None;
             return Err(waits_for_cluster(&why));
         }
-        Ok(RunningPass {
+        if progress.position.is_none() || progress.is_unsorted {
+            if verifies
+                && std::mem::replace(&mut progress.fence_used, bucket.versions.changed_in) == bucket.versions.changed_in
+            {
+                progress.position = None;
+                progress.write(backend, bucket.settings.id).await?;
+                fence(backend, bucket, ImportState::Running).await?;
+                return Ok(None);
+            }
+            (progress.position, progress.running) = (Some(String::new()), PassFindings::default());
+        }
+        Ok(Some(RunningPass {
             pass: Pass::start(backend, bucket, progress, verifies),
             verifies_in: verifies.then(|| backend.server.view().epoch),
             begun: Instant::now(),
             cost_at_start: cost(progress.running.listed),
             measured: (Instant::now(), 0),
-        })
+        }))
     }
 
     fn figures(&self, progress: &ImportProgress) -> RunningImport {

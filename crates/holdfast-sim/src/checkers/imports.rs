@@ -4,7 +4,7 @@
 //! A write without a certain answer may or may not have taken effect, so these checkers allow both. The simulated
 //! source never uses an id again, except that of the null version.
 
-use holdfast_core::import::{HeldVersion, VersionSummary};
+use holdfast_core::import::{HeldVersion, VersionFacts};
 use holdfast_core::types::content::AmendedHeader;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::import::LINE;
@@ -25,7 +25,7 @@ use crate::truth::imports::{ClientAction, ImportedKey, ImportsTruth, SourceVersi
 pub enum Shown {
     Nothing,
     OfClient,
-    OfSource(VersionSummary),
+    OfSource(VersionFacts),
 }
 
 impl Shown {

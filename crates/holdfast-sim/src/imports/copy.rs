@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, VersionSummary, admit_write, plan_copy};
+use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, VersionFacts, admit_write, plan_copy};
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{AmendedHeader, Manifest, ManifestPart, StoredBody};
@@ -81,7 +81,7 @@ impl Pass<'_> {
         Some(is_equal)
     }
 
-    fn list_source(&self, key: &ObjectKey) -> Vec<VersionSummary> {
+    fn list_source(&self, key: &ObjectKey) -> Vec<VersionFacts> {
         let mut versions = self.player.with(|scene| scene.truth.key(key).source.clone());
         if self.purpose == Purpose::Routine && self.player.per_mille(60) {
             self.player.note(Situation::ListingsIncomplete);
@@ -123,7 +123,7 @@ impl Pass<'_> {
     }
 
     /// Returns whether the step has changed nothing, and never will.
-    async fn take_step(&self, key: &ObjectKey, source: &[VersionSummary], step: CopyStep) -> Option<bool> {
+    async fn take_step(&self, key: &ObjectKey, source: &[VersionFacts], step: CopyStep) -> Option<bool> {
         match step {
             CopyStep::Write { index, tick } => self.write(key, &source[index], tick).await,
             CopyStep::Remove { version, tick } => self.remove(key, version, tick).await,
@@ -134,7 +134,7 @@ impl Pass<'_> {
         }
     }
 
-    async fn write(&self, key: &ObjectKey, listed: &VersionSummary, planned: Tick) -> Option<bool> {
+    async fn write(&self, key: &ObjectKey, listed: &VersionFacts, planned: Tick) -> Option<bool> {
         let got = self.player.get(self.settings, key, Some(listed.version)).await?;
         let tick = match admit_write(&got.record, listed, planned) {
             Ok(tick) => tick,

@@ -1,7 +1,7 @@
 //! What clients ask of a bucket that is being imported, and how a front end serves it (rule M6).
 
 use bytes::Bytes;
-use holdfast_core::import::{Authority, authority};
+use holdfast_core::import::{ReadAuthority, authority};
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::condition::WriteCondition;
@@ -113,21 +113,21 @@ impl KeyRequest<'_> {
         let who = if settings.has_source() && !is_believed {
             authority(&got.record, settings.versioning.has_versions())
         } else {
-            Authority::Cluster
+            ReadAuthority::Cluster
         };
-        if who == Authority::ClusterAfterCopy {
+        if who == ReadAuthority::ClusterAfterCopy {
             self.copy_first().await?;
             got = player.get(*settings, key, None).await?;
             by_homes &= got.stand_ins.is_empty();
         }
         player.note(match who {
-            Authority::Cluster => Situation::ReadsAnswered,
-            Authority::Source => Situation::ReadsBySource,
-            Authority::ClusterAfterCopy => Situation::ReadsAfterCopy,
+            ReadAuthority::Cluster => Situation::ReadsAnswered,
+            ReadAuthority::Source => Situation::ReadsBySource,
+            ReadAuthority::ClusterAfterCopy => Situation::ReadsAfterCopy,
         });
         player.with(|scene| {
             let truth = scene.truth.key(key);
-            let shown = if who == Authority::Source {
+            let shown = if who == ReadAuthority::Source {
                 Shown::by_source(truth)
             } else {
                 Shown::by_cluster(&got.record)

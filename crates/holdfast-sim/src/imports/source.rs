@@ -1,7 +1,7 @@
 //! The store that is imported. Its own clients keep changing it until the import is verified, and its clock may be far
 //! off, stand still or go back.
 
-use holdfast_core::import::VersionSummary;
+use holdfast_core::import::VersionFacts;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::ids::{ObjectKey, VersionId};
 
@@ -93,7 +93,7 @@ fn new_version(rng: &mut Rng, versioning: Versioning, date_ms: u64) -> SourceVer
         (format!("{:016x}", rng.next_u64()), rng.between(1, 200))
     };
     SourceVersion {
-        summary: VersionSummary {
+        summary: VersionFacts {
             version: if is_null {
                 VersionId::NULL
             } else {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::import::VersionSummary;
+use holdfast_core::import::VersionFacts;
 use holdfast_core::types::ids::{BucketId, Dot, ObjectKey, VersionId};
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub enum Stage {
 /// A version or a marker at the source.
 #[derive(Clone, Debug)]
 pub struct SourceVersion {
-    pub summary: VersionSummary,
+    pub summary: VersionFacts,
     pub tags: String,
     pub has_hold: bool,
 }
@@ -37,7 +37,7 @@ pub struct ImportedKey {
     /// What the source holds now, oldest first.
     pub source: Vec<SourceVersion>,
     /// All that it has ever held.
-    pub ever: Vec<VersionSummary>,
+    pub ever: Vec<VersionFacts>,
     /// The ids that it has lost at some time.
     pub lost: BTreeSet<VersionId>,
     pub writes: Vec<ClientWrite>,

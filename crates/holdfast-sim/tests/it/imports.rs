@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use holdfast_core::import::{Unwritten, VersionSummary, admit_write};
+use holdfast_core::import::{Unwritten, VersionFacts, admit_write};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::StoredBody;
@@ -108,7 +108,7 @@ fn record_of(cluster: &mut SmallCluster, at: usize, version: VersionId) -> Recor
 
 /// Whether the next pass leaves out a version that the source still has.
 fn stays_deleted(cluster: &mut SmallCluster, at: usize, version: VersionId) -> bool {
-    let theirs = VersionSummary {
+    let theirs = VersionFacts {
         version,
         is_marker: false,
         etag: "copy".into(),
