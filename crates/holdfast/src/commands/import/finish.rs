@@ -15,7 +15,7 @@ use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
 use crate::commands::import::named_keys::NamedKeys;
-use crate::commands::import::status::{SelectionArgs, selected};
+use crate::commands::import::status::{SelectionArgs, selected, warn_if_unconfigured};
 use crate::commands::import::wait::{self, bucket_names};
 use crate::commands::import::wording::{
     amount, conflict_lines, grouped, held_deletions, leave_out_flags, problem_lines,
@@ -56,6 +56,7 @@ pub async fn run(args: FinishArgs, json: bool) -> Result<(), Failure> {
     if imports.is_empty() {
         return Ok(());
     }
+    imports.iter().for_each(warn_if_unconfigured);
     if args.abandon {
         let warning = format!(
             "what was not copied yet will be missing from {}, and the import cannot be taken up again",
@@ -100,15 +101,19 @@ fn not_finished(failure: Failure) -> Failure {
     ))
 }
 
+fn versions_found(import: &ImportStatus) -> u64 {
+    import.versions_total.unwrap_or(import.versions_done) + import.versions_unlisted
+}
+
 fn outcome(import: &ImportStatus, is_abandoned: bool) -> String {
     if is_abandoned {
         return format!("{}: abandoned", import.bucket);
     }
-    let verified = amount(import.versions_done, "version");
+    let verified = amount(versions_found(import), "version");
     match import.left_out_count {
         0 => format!("{}: finished; {verified} verified", import.bucket),
         count => format!(
-            "{}: finished; {verified} verified, {} left out",
+            "{}: finished; the source has {verified}, with {} left out",
             import.bucket,
             amount(count, "key")
         ),
@@ -153,24 +158,19 @@ async fn verify(
             .await
             .map_err(|error| not_finished(error.into()))?;
     }
-    let mut may_delete = BTreeSet::from_iter(buckets.iter().filter(|_| args.allow_deletions).cloned());
     loop {
-        let is_held = |import: &ImportStatus| import.deletions_held > 0 && !may_delete.contains(&import.bucket);
-        let imports = wait::until(rest, buckets, json, |import| is_held(import) || has_verdict(import)).await?;
-        let Some(held) = imports.iter().find(|import| is_held(import)) else {
+        // Counts are judged only after the verification, because earlier ones may be outdated.
+        let imports = wait::until(rest, buckets, json, |import| import.stage != ImportStage::Verifying).await?;
+        let Some(held) = imports.iter().find(|import| import.deletions_held > 0) else {
             require_verified(&imports).map_err(not_finished)?;
             return Ok(imports);
         };
-        confirm_deletions(args, held).map_err(not_finished)?;
+        if !args.allow_deletions {
+            confirm_deletions(args, held).map_err(not_finished)?;
+        }
+        // A permission covers only the deletions that are held when it is given.
         begin(&held.bucket, true).await?;
-        may_delete.insert(held.bucket.clone());
     }
-}
-
-/// A pause counts, because somebody else may pause the import, and it would then never be verified.
-fn has_verdict(import: &ImportStatus) -> bool {
-    use ImportStage::{Finished, Paused, StillChanging, Verified};
-    matches!(import.stage, Verified | StillChanging | Paused | Finished)
 }
 
 fn confirm_deletions(args: &FinishArgs, import: &ImportStatus) -> Result<(), Failure> {
@@ -183,23 +183,19 @@ fn confirm_deletions(args: &FinishArgs, import: &ImportStatus) -> Result<(), Fai
 }
 
 fn require_verified(imports: &[ImportStatus]) -> Result<(), Failure> {
-    let in_stage = |stage| {
-        let names = imports
-            .iter()
-            .filter(|import| import.stage == stage)
-            .map(|import| import.bucket.as_str());
-        Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
-    };
-    if let Some(buckets) = in_stage(ImportStage::StillChanging) {
-        return Err(Failure::new(
-            format!("the source is still changing: every pass found new changes in {buckets}"),
-            "move or stop the clients of the old store, and run the command again",
-        ));
+    if let Some(paused) = imports.iter().find(|import| import.stage == ImportStage::Paused) {
+        let what = format!("somebody has paused the import of {}", paused.bucket);
+        return Err(Failure::new(what, "run the command again"));
     }
-    if let Some(buckets) = in_stage(ImportStage::Paused) {
+    // A change at the source also revokes a verification that has passed.
+    let changing = imports
+        .iter()
+        .filter(|import| !matches!(import.stage, ImportStage::Verified | ImportStage::Finished));
+    let changing = Vec::from_iter(changing.map(|import| import.bucket.as_str())).join(", ");
+    if !changing.is_empty() {
         return Err(Failure::new(
-            format!("somebody has paused the import of {buckets}"),
-            "run the command again",
+            format!("the source is still changing: the verification keeps finding changes in {changing}"),
+            "move or stop the clients of the old store, and run the command again",
         ));
     }
     let troubled: Vec<&ImportStatus> = imports.iter().filter(|import| import.problem_count > 0).collect();
@@ -260,7 +256,7 @@ async fn settle(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) 
 /// A warning if MinIO has counted more than its listings show.
 fn hidden_keys(import: &ImportStatus, usage: &StoreUsage) -> Option<String> {
     let counted = usage.of(&import.source_bucket)?.versions();
-    let found = import.versions_total.unwrap_or(import.versions_done) + import.versions_unlisted;
+    let found = versions_found(import);
     (counted > found).then(|| {
         format!(
             "{}: MinIO counted {} at {} UTC, but only {} were found. Either some were deleted since, or its listings \

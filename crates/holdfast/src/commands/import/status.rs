@@ -94,6 +94,16 @@ pub async fn selected(rest: &RestClient, buckets: &[String]) -> Result<Vec<Impor
     Ok(imports)
 }
 
+/// `holdfast import` sets the configurations before it resumes an import for the first time.
+pub fn warn_if_unconfigured(import: &ImportStatus) {
+    if !has_begun(import) {
+        note(format_args!(
+            "warning: if `holdfast import` was interrupted, hf://{} may lack configurations; see `holdfast bucket set`",
+            import.bucket
+        ));
+    }
+}
+
 /// Runs `import pause` or `import resume`.
 pub async fn set_paused(args: SelectionArgs, paused: bool, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client()?;
@@ -103,11 +113,8 @@ pub async fn set_paused(args: SelectionArgs, paused: bool, json: bool) -> Result
     };
     let mut out = Printer::for_changes(json);
     for import in selected(&rest, &args.buckets).await? {
-        if !paused && !has_begun(&import) {
-            note(format_args!(
-                "warning: if `holdfast import` was interrupted, hf://{} may lack configurations; see `holdfast bucket set`",
-                import.bucket
-            ));
+        if !paused {
+            warn_if_unconfigured(&import);
         }
         let answer = rest.change_import(&import.bucket, &change).await?;
         print(&mut out, &answer, &[])?;

@@ -131,7 +131,11 @@ pub fn attention_lines(import: &ImportStatus) -> Vec<String> {
     }
     let bucket = &import.bucket;
     if !has_begun(import) {
-        let remote = &import.remote;
+        let remote = if import.remote.is_empty() {
+            "REMOTE"
+        } else {
+            &import.remote
+        };
         lines.push(format!(
             "it has not begun; `holdfast import {remote} --bucket {bucket}` sets its configurations and starts it"
         ));

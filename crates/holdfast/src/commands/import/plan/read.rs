@@ -161,6 +161,8 @@ fn action_for(bucket: &str, remote: &str, cluster: &ClusterInventory) -> Result<
     }
     match cluster.imports.iter().find(|import| import.bucket == bucket) {
         Some(import) if import.stage == ImportStage::Finished => Ok(BucketAction::Finished),
+        // The node failed after it had created the bucket.
+        Some(import) if import.remote.is_empty() => Ok(BucketAction::Start),
         Some(import) if import.remote != remote || import.source_bucket != bucket => Err(format!(
             "hf://{bucket} is being imported from {}:{}",
             import.remote, import.source_bucket
