@@ -134,13 +134,15 @@ def assert_lists(s3, bucket, keys, page_size, prefix="", delimiter="", emptied=(
 
     every = sorted((key for key in keys if key.startswith(prefix)), key=str.encode)
     current = [key for key in every if not keys[key][0]["is_marker"]]
+    folders = list(dict.fromkeys(filter(None, map(folder_of, current))))
+    expected = [(key, keys[key][0]["listed_etag"], keys[key][0]["listed_size"]) for key in current if not folder_of(key)]
     arguments = {"Prefix": prefix, **({"Delimiter": delimiter} if delimiter else {})}
     for operation in ("list_objects", "list_objects_v2"):
         pages = list(s3.get_paginator(operation).paginate(Bucket=bucket, MaxKeys=page_size, **arguments))
         assert all(len(page.get("Contents", []) + page.get("CommonPrefixes", [])) <= page_size for page in pages), operation
         objects = [(one["Key"], one["ETag"], one["Size"]) for page in pages for one in page.get("Contents", [])]
-        assert objects == [(key, keys[key][0]["ETag"], keys[key][0]["ContentLength"]) for key in current if not folder_of(key)], operation
-        folders = [one["Prefix"] for page in pages for one in page.get("CommonPrefixes", []) if one["Prefix"] not in emptied]
-        assert folders == list(dict.fromkeys(filter(None, map(folder_of, current)))), operation
+        assert objects == expected, operation
+        shown = [one["Prefix"] for page in pages for one in page.get("CommonPrefixes", [])]
+        assert [folder for folder in shown if folder in folders or folder not in emptied] == folders, operation
     versions = [(key, facts["id"]) for key, facts in listed_versions(s3, bucket, page_size, **arguments)]
     assert versions == [(key, facts["id"]) for key in every if not folder_of(key) for facts in keys[key]]

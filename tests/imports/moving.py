@@ -3,7 +3,7 @@
 Each step writes through one server and reads through the other, and notes what its key must hold in the end.
 """
 
-from comparison import assert_lists, hash_of, inventory, read, refusal
+from comparison import assert_lists, hash_of, inventory, listed_versions, read, refusal
 from contents import PART_BYTES_MIN, days_from_now, put, put_many, tag_set
 
 
@@ -21,13 +21,15 @@ def prepare(source):
 class Clients:
     def __init__(self, source, buckets, writer, reader):
         self.source, self.buckets, self.writer, self.reader = source, buckets, writer, reader
-        self.before = {bucket: inventory(source, bucket) for bucket in buckets}
         self.changed = {bucket: {} for bucket in buckets}
 
     def expected(self):
         """The source as it is now, with the clients' changes."""
         merged = {bucket: inventory(self.source, bucket) | self.changed[bucket] for bucket in self.buckets}
         return {bucket: {key: versions for key, versions in keys.items() if versions} for bucket, keys in merged.items()}
+
+    def at_source(self, bucket, key):
+        return inventory(self.source, bucket, Prefix=key).get(key, [])
 
     def newest(self, bucket, key):
         return inventory(self.reader, bucket, Prefix=key)[key][0]
@@ -38,22 +40,22 @@ class Clients:
         assert read(self.reader, bucket, key) == body
         newest = self.newest(bucket, key)
         assert newest["id"] == (version or "null")
-        self.changed[bucket][key] = [newest, *(self.before[bucket].get(key, []) if version else [])]
+        self.changed[bucket][key] = [newest, *(self.at_source(bucket, key) if version else [])]
 
     def delete(self, bucket, key):
         marker = self.writer.delete_object(Bucket=bucket, Key=key).get("VersionId")
         assert refusal(self.reader.get_object, Bucket=bucket, Key=key) == (404, "NoSuchKey")
-        self.changed[bucket][key] = [self.newest(bucket, key) | {"id": marker}, *self.before[bucket][key]] if marker else []
+        self.changed[bucket][key] = [self.newest(bucket, key) | {"id": marker}, *self.at_source(bucket, key)] if marker else []
 
     def remove_newest(self, bucket, key):
-        newest, *rest = self.before[bucket][key]
+        newest, *rest = self.at_source(bucket, key)
         self.writer.delete_object(Bucket=bucket, Key=key, VersionId=newest["id"])
         assert hash_of(self.reader.get_object(Bucket=bucket, Key=key)) == rest[0]["sha256"]
         assert refusal(self.reader.get_object, Bucket=bucket, Key=key, VersionId=newest["id"]) == (404, "NoSuchVersion")
         self.changed[bucket][key] = rest
 
     def tag_oldest(self, bucket, key):
-        *rest, oldest = self.before[bucket][key]
+        *rest, oldest = self.at_source(bucket, key)
         name = {"Bucket": bucket, "Key": key, **({"VersionId": oldest["id"]} if rest else {})}
         self.writer.put_object_tagging(**name, Tagging=tag_set(by="client"))
         assert self.reader.get_object_tagging(**name)["TagSet"] == tag_set(by="client")["TagSet"]
@@ -76,17 +78,18 @@ class Clients:
         failed = (412, "PreconditionFailed")
         assert refusal(self.writer.put_object, Bucket="plain", Key="moved/taken", IfNoneMatch="*") == failed
         assert refusal(self.reader.put_object, Bucket="plain", Key="moved/matched", IfMatch=f'"{"0" * 32}"') == failed
-        self.put("plain", "moved/matched", IfMatch=self.before["plain"]["moved/matched"][0]["ETag"])
+        self.put("plain", "moved/matched", IfMatch=self.at_source("plain", "moved/matched")[0]["ETag"])
         self.put("plain", "moved/free", IfNoneMatch="*")
         self.delete("plain", "moved/again")
         self.put("plain", "moved/again", IfNoneMatch="*")
 
     def meet_locks(self):
         for key in ("governance", "compliance", "held"):
-            assert refusal(self.writer.delete_object, Bucket="locked", Key=key, VersionId=self.before["locked"][key][-1]["id"])[0] == 403
+            version = self.at_source("locked", key)[-1]["id"]
+            assert refusal(self.writer.delete_object, Bucket="locked", Key=key, VersionId=version)[0] == 403
         date = days_from_now(5)
         self.writer.put_object_retention(Bucket="locked", Key="moved/extended", Retention={"Mode": "GOVERNANCE", "RetainUntilDate": date})
-        self.changed["locked"]["moved/extended"] = [self.before["locked"]["moved/extended"][0] | {"ObjectLockRetainUntilDate": date}]
+        self.changed["locked"]["moved/extended"] = [self.at_source("locked", "moved/extended")[0] | {"ObjectLockRetainUntilDate": date}]
 
     def read_ranges(self):
         ranges = {"parts/uneven": f"{PART_BYTES_MIN}-{PART_BYTES_MIN + 20}", "chunks": "-10", "odd/a+b": "290-", "odd/é/雪/🐟": "0-0"}
@@ -97,15 +100,18 @@ class Clients:
                 assert all(ours[name] == theirs[name] for name in ("ContentRange", "ETag", "LastModified")), (ours, theirs)
             name = {"Bucket": "plain", "Key": "tree0"}
             assert refusal(s3.get_object, **name, Range="bytes=300-") == (416, "InvalidRange")
-            assert refusal(s3.get_object, **name, IfNoneMatch=self.before["plain"]["tree0"][0]["ETag"])[0] == 304
+            assert refusal(s3.get_object, **name, IfNoneMatch=self.at_source("plain", "tree0")[0]["ETag"])[0] == 304
             assert refusal(s3.get_object, Bucket="plain", Key="nowhere") == (404, "NoSuchKey")
             assert refusal(s3.get_object, Bucket="versioned", Key="deleted") == (404, "NoSuchKey")
 
     def list(self, page_sizes):
-        expected = self.expected()
         for bucket in ("plain", "versioned"):
+            listed = {}
+            for key, facts in listed_versions(self.source, bucket):
+                listed.setdefault(key, []).append(facts)
+            keys = {key: versions for key, versions in (listed | self.changed[bucket]).items() if versions}
             for page_size in page_sizes:
-                arguments = {"bucket": bucket, "keys": expected[bucket], "page_size": page_size, "emptied": ["moved/emptied/", "gone/"]}
+                arguments = {"bucket": bucket, "keys": keys, "page_size": page_size, "emptied": ["moved/emptied/", "gone/"]}
                 assert_lists(self.reader, **arguments)
                 assert_lists(self.writer, **arguments, delimiter="/")
                 assert_lists(self.reader, **arguments, prefix="moved/", delimiter="/")
@@ -119,7 +125,7 @@ class Clients:
                 assert read(self.reader, bucket, key) == read(self.writer, bucket, key) == read(source, bucket, key)
         source.delete_object(Bucket="plain", Key="stayed/deleted")
         assert refusal(self.reader.get_object, Bucket="plain", Key="stayed/deleted") == (404, "NoSuchKey")
-        source.delete_object(Bucket="versioned", Key="stayed/pruned", VersionId=self.before["versioned"]["stayed/pruned"][1]["id"])
+        source.delete_object(Bucket="versioned", Key="stayed/pruned", VersionId=self.at_source("versioned", "stayed/pruned")[1]["id"])
         # No listing shows the next three changes.
         source.put_object_tagging(Bucket="plain", Key="stayed/tagged", Tagging=tag_set(by="source"))
         retention = {"Mode": "GOVERNANCE", "RetainUntilDate": days_from_now(9)}

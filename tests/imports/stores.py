@@ -65,6 +65,7 @@ class Store:
     def remote_arguments(self, url=None):
         """What follows the name in `holdfast remote set NAME`. The URL is that of a proxy, if one is given."""
         secret_file = self.directory / "secret"
+        secret_file.touch(mode=0o600)
         secret_file.write_text(f"{self.secret_key}\n")
         key = ["--access-key", self.access_key, "--secret-key-file", secret_file, "--region", self.region]
         return [url or self.url, *key, *(["--ca", self.ca_file] if self.ca_file else [])]

@@ -243,6 +243,6 @@ def test_lifecycle_rules_rest_until_the_finish(minio, imports):
         put(s3, "control", "logs/control")
         until(lambda: not keys("control"), 120)
     assert keys("resting") == ["kept", "logs/imported", "logs/written"]
-    assert "expire" in imports.refused_finish("resting")
+    assert "logs/imported" in imports.refused_finish("resting")
     imports.finish()
     until(lambda: keys("resting") == ["kept"], 120)
