@@ -140,10 +140,11 @@ def cpu_s(pids: list[int]) -> float:
 def peak_mib(node: Cluster, command: list[str]) -> float:
     """The most anonymous memory that the node has while a command runs. The kernel keeps no such peak, so it is sampled."""
     samples = []
-    with subprocess.Popen(command, env=environment(node), stdout=subprocess.DEVNULL) as running:
+    with subprocess.Popen(command, env=environment(node), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as running:
         while running.poll() is None:
             samples.append(anonymous_mib(node.pids[0]))
             time.sleep(SAMPLE_EVERY_S)
+        _, errors = running.communicate()
     if running.returncode != 0:
-        raise subprocess.CalledProcessError(running.returncode, command)
+        raise subprocess.CalledProcessError(running.returncode, command, stderr=errors)
     return max(samples)

@@ -116,9 +116,9 @@ def test_encrypted_objects_stay_encrypted_and_a_customers_key_blocks_the_finish(
     imports.start(minio)
     assert "customer" in imports.refused_finish("sealed", "--yes")
     [problem] = imports.status("sealed")["problems"]
-    assert problem["key"] == "customer" and "SSE-C" in problem["reason"]
     imports.finish("--leave-out", "sealed/customer")
     assert_holds(imports.s3(), expected)
+    assert problem["key"] == "customer" and "SSE-C" in problem["reason"]
 
 
 @soak
