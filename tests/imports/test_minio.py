@@ -113,6 +113,8 @@ def test_encrypted_objects_stay_encrypted_and_a_customers_key_blocks_the_finish(
         put_parts(source, "sealed", f"{name}/parts", {1: PART_BYTES_MIN + 1, 2: 70_000}, **how)
     expected = inventories(source, "sealed")
     put(source, "sealed", "customer", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)
+    # The import creates only the keys that bucket configurations name, and takes the default key for others.
+    imports.holdfast("encryption-key", "create", KMS_KEY)
     imports.start(minio)
     assert "customer" in imports.refused_finish("sealed", "--yes")
     [problem] = imports.status("sealed")["problems"]
