@@ -4,9 +4,10 @@ import base64
 import hashlib
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 import requests
@@ -28,6 +29,8 @@ BODY, CRC = b"123456789", "rosUhgp5mIg="
 PUTS, READS, UPLOAD = "put_object post_object post_form", "read_object look_at_object", "begin_or_complete_upload"
 VERSION_LISTINGS = ["list_objects", "list_versions", "plan_rewind"]
 LONG_AGO, FAR_AHEAD = "2001-01-01T00:00:00Z", "2999-01-01T00:00:00.000Z"
+IMPORT_NEEDS: dict[str, Json] = {"start_import": {".remote": "itself"}, "change_import": {".paused": True},
+                                 "import_keys": {".keys": ["a"]}, "finish_import": {".abandon": True}}
 ORPHANED = make_orphans("orphaned", dict.fromkeys(("list/a", "list/b/c", "recover_orphan", "discard_orphan"), BODY))
 
 
@@ -102,6 +105,8 @@ def needs(op: str) -> Json:
         return {".policy": POLICY}
     if op == "change_bucket_versioning":
         return {".keep_versions_days": 0}
+    if op in IMPORT_NEEDS:
+        return IMPORT_NEEDS[op]
     if op == "plan_rewind":
         return {"bucket": "locks", "to": LONG_AGO}
     if op in ("undelete_object", "restore_version", "version_lock", "change_version_lock"):
@@ -126,14 +131,16 @@ ok("create_bucket", bucket="locks")
 ok("change_bucket_versioning", {".object_lock": True}, bucket="locks")
 for listed in ("list/a", "list/b/c"):
     new_version(listed)
+ok("set_remote", {".url": harness.S3_ENDPOINTS[0], ".access_key_id": harness.ACCESS_KEY, ".secret_access_key": harness.SECRET_KEY,
+                  ".region": harness.REGION, ".ca": Path(harness.CA_FILE).read_text() if harness.CA_FILE else None}, name="itself")
 
 
 @probe("*", "bucket")
 def _(op: str, name: str) -> None:
     bucket = fresh()
     response = call(op, needs(op), bucket=bucket)
-    assert response.status_code == (201 if op == "create_bucket" else 404)
-    assert op == "look_at_object" or bucket in response.text
+    assert response.status_code == {"create_bucket": 201, "start_import": 502}.get(op, 404)
+    assert op in ("look_at_object", "start_import") or bucket in response.text
 
 
 @probe(" ".join(ROUTES.keys() - VERSION_LISTINGS), "key")
@@ -213,6 +220,95 @@ def _(op: str, name: str) -> None:
     assert key["user"] == "alice"
     for wrong in ("", "a b", "a" * 64, key["access_key_id"]):
         assert call(op, {name: wrong} | ({} if op == "create_key" else {"id": key["access_key_id"]})).status_code == 400
+
+
+# For each field of a new key: a value, the field that shows it, and a value that is refused.
+CHOSEN: dict[str, tuple[object, str, object]] = {
+    ".access_key_id": ("chosen@example", "access_key_id", "a b"),
+    ".secret_access_key": ("with a space", "secret_access_key", "short"),
+    ".boundary": (KEY_POLICY, "boundary", "{"),
+    ".expires": (FAR_AHEAD, "expires", LONG_AGO),
+}
+
+
+@probe("create_key", " ".join(CHOSEN))
+def _(op: str, name: str) -> None:
+    value, shown, wrong = CHOSEN[name]
+    assert ok(op, {name: value})[shown] == value and call(op, {name: wrong}).status_code == 400
+
+
+@probe("create_key", ".disabled")
+def _(op: str, name: str) -> None:
+    assert ok(op, {name: True})["state"] == "disabled"
+
+
+def import_of(bucket: str, reached: Callable[[Json], object]) -> Json:
+    """Waits until the import of a bucket has reached a state."""
+    for _ in range(300):
+        [status] = [one for one in ok("list_imports")["imports"] if one["bucket"] == bucket]
+        if reached(status):
+            return status
+        time.sleep(0.1)
+    raise AssertionError(status)
+
+
+SOURCE_KEYS = [f"key-{number}" for number in range(12)]
+ok("create_bucket", bucket="source")
+for listed in SOURCE_KEYS:
+    ok("put_object", bucket="source", key=listed)
+IMPORTED = {"bucket": "imported", ".remote": "itself", ".source_bucket": "source", ".paused": True}
+
+
+@probe("start_import", ".remote .source_bucket .paused")
+def _(op: str, name: str) -> None:
+    [status] = ok(op, IMPORTED)["imports"]
+    assert (status["remote"], status["source_bucket"], status["stage"]) == ("itself", "source", "paused")
+    assert name == ".paused" or call(op, IMPORTED | {name: "locks"}).status_code == (404 if name == ".remote" else 409)
+
+
+@probe("import_keys", ".keys")
+def _(op: str, name: str) -> None:
+    assert [problem["key"] for problem in ok(op, {name: ["key-0", "absent"]}, bucket="imported")["problems"]] == ["absent"]
+
+
+@probe("change_import", ".paused")
+def _(op: str, name: str) -> None:
+    ok(op, {name: False}, bucket="imported")
+    assert import_of("imported", lambda status: status["passes"])["versions_copied"] == len(SOURCE_KEYS) - 1
+
+
+@probe("change_import", ".leave_out")
+def _(op: str, name: str) -> None:
+    assert call(op, {name: [f"{number:01000}" for number in range(40)]}, bucket="imported").status_code == 400
+
+
+@probe("change_import", ".verify")
+def _(op: str, name: str) -> None:
+    ok("put_object", bucket="imported", key="key-0", body=b"here")
+    time.sleep(0.01)
+    ok("put_object", bucket="source", key="key-0", body=b"there")
+    for key in SOURCE_KEYS[1:]:
+        ok("delete_object", bucket="source", key=key)
+    ok(op, {name: True}, bucket="imported")
+    assert import_of("imported", lambda status: status["stage"] == "verified")["deletions_held"] == len(SOURCE_KEYS) - 1
+
+
+@probe("change_import", ".allow_deletions")
+def _(op: str, name: str) -> None:
+    ok(op, {name: True, ".verify": True}, bucket="imported")
+    assert import_of("imported", lambda status: status["stage"] == "verified")["deletions_held"] == 0
+
+
+@probe("finish_import", ".accept_conflicts")
+def _(op: str, name: str) -> None:
+    assert [call(op, {name: accepts}, bucket="imported").status_code for accepts in (False, True)] == [409, 200]
+
+
+@probe("finish_import", ".abandon")
+def _(op: str, name: str) -> None:
+    ok("start_import", IMPORTED, bucket="abandoned")
+    assert "being imported" in call("delete_bucket", bucket="abandoned").text
+    assert [call(op, {name: abandons}, bucket="abandoned").status_code for abandons in (False, True)] == [409, 200]
 
 
 @probe("change_bucket_ownership", ".user .object_ownership")

@@ -210,8 +210,35 @@ fn target_of(call: &S3Request<'_>) -> String {
     }
 }
 
+/// The errors of a request that was not authenticated.
+fn signature_failure(code: &str) -> Option<Error> {
+    let (message, advice) = match code {
+        "InvalidAccessKeyId" => (
+            "the cluster does not know this access key",
+            "check AWS_ACCESS_KEY_ID; `holdfast key list` lists all keys",
+        ),
+        "ExpiredToken" | "InvalidToken" => (
+            "the temporary key has expired, or its token is wrong",
+            "get a new one, and set AWS_SESSION_TOKEN with its id and secret",
+        ),
+        "SignatureDoesNotMatch" => (
+            "the cluster refuses the signature: the secret or the region is wrong",
+            "check AWS_SECRET_ACCESS_KEY and AWS_REGION",
+        ),
+        "RequestTimeTooSkewed" => (
+            "the clocks of this machine and of the cluster differ by more than 15 minutes",
+            "set the clock of this machine, for example with `timedatectl set-ntp true`",
+        ),
+        _ => return None,
+    };
+    Some(Error::new(message, advice).kind(ErrorKind::Denied))
+}
+
 /// Says what each error code means, and what to do.
 fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
+    if let Some(failure) = signature_failure(code) {
+        return failure;
+    }
     let at = target_of(call);
     let bucket = call.bucket.unwrap_or_default();
     let names_version = call.query.iter().any(|(name, _)| *name == "versionId");
@@ -270,26 +297,6 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
             format!("{bucket} is not a valid bucket name"),
             "use 3 to 63 of a-z, 0-9, `-` and `.`, beginning and ending with a letter or digit",
         ),
-        "InvalidAccessKeyId" => Error::new(
-            "the cluster does not know this access key",
-            "check AWS_ACCESS_KEY_ID; `holdfast key list` lists all keys",
-        )
-        .kind(ErrorKind::Denied),
-        "ExpiredToken" | "InvalidToken" => Error::new(
-            "the temporary key has expired, or its token is wrong",
-            "get a new one, and set AWS_SESSION_TOKEN with its id and secret",
-        )
-        .kind(ErrorKind::Denied),
-        "SignatureDoesNotMatch" => Error::new(
-            "the cluster refuses the signature: the secret or the region is wrong",
-            "check AWS_SECRET_ACCESS_KEY and AWS_REGION",
-        )
-        .kind(ErrorKind::Denied),
-        "RequestTimeTooSkewed" => Error::new(
-            "the clocks of this machine and of the cluster differ by more than 15 minutes",
-            "set the clock of this machine, for example with `timedatectl set-ntp true`",
-        )
-        .kind(ErrorKind::Denied),
         "AccessDenied" => Error::new(
             format!("access to {at} was denied{}", reason_suffix(message)),
             policy_advice(message).unwrap_or("check the key and its secret; `holdfast key list` shows whether it is enabled, and `holdfast key rights ID` what it may do"),

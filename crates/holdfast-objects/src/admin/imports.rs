@@ -26,7 +26,7 @@ const KEYS_MAX: usize = 1_000;
 const READS_AT_ONCE: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ImportStage {
+pub enum ImportPhase {
     Paused,
     /// The first pass is under way.
     Copying,
@@ -42,7 +42,7 @@ pub struct ImportReport {
     pub bucket: String,
     /// `None` once the import is finished.
     pub source: Option<BucketSource>,
-    pub stage: ImportStage,
+    pub stage: ImportPhase,
     pub progress: ImportProgress,
 }
 
@@ -155,7 +155,7 @@ pub async fn copy_keys(backend: &Backend, name: &str, keys: Vec<String>) -> Requ
     let bucket = &importing(backend, name).await?;
     let copies = stream::iter(keys).map(|key| async move {
         let problem = match RecordRef::new(backend, bucket, &key).copy_now(Inspected::None, 0).await {
-            Ok(outcome) if outcome.is_absent => Some("the source has no such key".to_owned()),
+            Ok(outcome) if outcome.found == 0 => Some("the source has no such key".to_owned()),
             Ok(outcome) => outcome.problem,
             Err(error) => Some(error.to_string()),
         };
@@ -196,7 +196,7 @@ pub async fn finish(
     remotes::set_source(&backend.client, id, None).await?;
     set_has_versions(backend, id, false).await?;
     forget_import(backend, id).await?;
-    (last.stage, last.source) = (ImportStage::Finished, None);
+    (last.stage, last.source) = (ImportPhase::Finished, None);
     Ok(last)
 }
 
@@ -208,12 +208,12 @@ fn require_verified(report: &ImportReport, accepts_conflicts: bool) -> RequestRe
         progress.deletions_held,
     );
     let obstacle = match report.stage {
-        ImportStage::Verified if problems > 0 => format!("{problems} of its keys cannot be copied"),
-        ImportStage::Verified if held > 0 => format!("{held} of its versions are gone at the source"),
-        ImportStage::Verified if conflicts > 0 && !accepts_conflicts => {
+        ImportPhase::Verified if problems > 0 => format!("{problems} of its keys cannot be copied"),
+        ImportPhase::Verified if held > 0 => format!("{held} of its versions are gone at the source"),
+        ImportPhase::Verified if conflicts > 0 && !accepts_conflicts => {
             format!("{conflicts} of its keys changed at the source after clients wrote them here")
         }
-        ImportStage::Verified => return Ok(()),
+        ImportPhase::Verified => return Ok(()),
         _ => "no verification has found it equal to its source".to_owned(),
     };
     let message = format!("the import of {bucket} cannot be finished: {obstacle}");
@@ -270,7 +270,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ImportRepor
     let mut report = ImportReport {
         bucket: bucket.name.clone(),
         source: None,
-        stage: ImportStage::Finished,
+        stage: ImportPhase::Finished,
         progress: ImportProgress::default(),
     };
     if !bucket.settings.has_source() {
@@ -281,16 +281,16 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ImportRepor
     report.progress = ImportProgress::read(backend, id).await?;
     let orders = ImportOrders::read(backend, id).await?;
     report.stage = match (orders.filter(|orders| !orders.paused), &report.progress) {
-        (None, _) => ImportStage::Paused,
-        (Some(orders), progress) if progress.is_verifying(&orders) => ImportStage::Verifying,
+        (None, _) => ImportPhase::Paused,
+        (Some(orders), progress) if progress.is_verifying(&orders) => ImportPhase::Verifying,
         (_, progress) => match progress.verdict {
-            Some(Verdict::Equal) => ImportStage::Verified,
-            Some(Verdict::StillChanging) => ImportStage::StillChanging,
-            None if progress.passes == 0 => ImportStage::Copying,
-            None => ImportStage::Following,
+            Some(Verdict::Equal) => ImportPhase::Verified,
+            Some(Verdict::StillChanging) => ImportPhase::StillChanging,
+            None if progress.passes == 0 => ImportPhase::Copying,
+            None => ImportPhase::Following,
         },
     };
-    if report.stage == ImportStage::Paused {
+    if report.stage == ImportPhase::Paused {
         let progress = &mut report.progress;
         (progress.bytes_per_second, progress.seconds_left, progress.failure) = (0, None, None);
     }

@@ -55,8 +55,8 @@ pub(crate) struct CopyOutcome {
     pub(crate) problem: Option<String>,
     /// The source has changed the key after a client wrote it here.
     pub(super) is_conflict: bool,
-    /// The source has no such key.
-    pub(crate) is_absent: bool,
+    /// How many versions of the key were found at the source.
+    pub(crate) found: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -135,9 +135,9 @@ impl KeyCopy<'_> {
         };
         let theirs = match theirs {
             Some(theirs) => theirs,
-            None => &self.list_source(outcome).await?,
+            None => &self.list_source().await?,
         };
-        outcome.is_absent = theirs.is_empty();
+        outcome.found = theirs.len() as u64;
         let newest_ms = theirs.last().map_or(0, |newest| newest.summary.date_ms);
         outcome.is_conflict |= last_client_write_ms(&held).is_some_and(|written_ms| written_ms < newest_ms);
         let mut errors = VersionErrors(None);
@@ -194,13 +194,12 @@ impl KeyCopy<'_> {
     }
 
     /// MinIO hides `a/b` from listings while `a` exists. Of such a key, only the current version can be found.
-    async fn list_source(self, outcome: &mut CopyOutcome) -> ImportResult<Vec<SourceVersion>> {
+    async fn list_source(self) -> ImportResult<Vec<SourceVersion>> {
         let listed = self.source.list_key(self.target.key).await?;
         if !listed.is_empty() {
             return Ok(listed);
         }
         let current = self.source.head_exact(self.target.key, None).await?;
-        outcome.unlisted += u64::from(current.is_some());
         Ok(Vec::from_iter(current.map(|object| object.version)))
     }
 

@@ -14,6 +14,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::random::random_u128;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::remote::RemoteWalk;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -22,7 +23,6 @@ use tracing::warn;
 
 use super::copy::{CopyOutcome, Inspected, KeyCopy, is_copied};
 use super::source::{ImportError, ImportResult, Source};
-use super::source_listing::SourceWalk;
 use super::source_object::SourceVersion;
 use super::state::{Amount, ImportOrders, ImportProgress};
 use crate::backend::Backend;
@@ -189,7 +189,9 @@ impl Pass {
         progress.copied += outcome.copied;
         found.listed += listed;
         found.held += held;
-        found.unlisted += outcome.unlisted;
+        // A source that lists out of order may still list the key later.
+        let is_unlisted = listed.versions == 0 && !self.context.is_unsorted.load(Ordering::Relaxed);
+        found.unlisted += outcome.unlisted + if is_unlisted { outcome.found } else { 0 };
         found.changes += outcome.changes;
         found.deferred_deletions += outcome.deferred_deletions;
         // Every pass finds the same keys again, so only the first one and verifications log them.
@@ -299,20 +301,20 @@ impl PassContext {
         *self.total.lock() = Some(total);
     }
 
-    async fn walk_source(&self, after: &str) -> SourceWalk {
+    async fn walk_source(&self, after: &str) -> RemoteWalk {
         let mut attempt = 0;
         loop {
             match self.source().await {
-                Ok(source) => return SourceWalk::after(after, source.has_versions),
+                Ok(source) => return RemoteWalk::after(after, source.has_versions),
                 Err(error) => self.back_off(&error, &mut attempt).await,
             }
         }
     }
 
-    async fn next_keys(&self, walk: &mut SourceWalk) -> BTreeMap<String, Vec<SourceVersion>> {
+    async fn next_keys(&self, walk: &mut RemoteWalk) -> BTreeMap<String, Vec<SourceVersion>> {
         let mut attempt = 0;
         loop {
-            match async { walk.next_page(self.source().await?).await }.await {
+            match async { self.source().await?.next_page(walk).await }.await {
                 Ok(page) => {
                     self.failure.lock().take_if(|_| attempt > 0);
                     return page.keys;
@@ -366,6 +368,7 @@ impl PassContext {
         loop {
             // Each attempt counts these again. Changes stay counted, because a write that failed may still take effect.
             (outcome.unlisted, outcome.deferred_deletions) = (0, 0);
+            let copied_before = outcome.copied;
             let Err(error) = self.copy_once(listed, attempt == 0, &mut outcome).await else {
                 *self.failure.lock() = None;
                 return outcome;
@@ -373,6 +376,7 @@ impl PassContext {
             own_failures += match &error {
                 ImportError::Unsupported(_) | ImportError::Cluster(OperationError::Invalid(_)) => ATTEMPTS_MAX,
                 ImportError::Cluster(_) | ImportError::NoSource => 0,
+                _ if outcome.copied != copied_before => 0,
                 _ if error.is_throttling() || !self.is_source_up().await => 0,
                 _ if error.status().is_some_and(|status| status.is_client_error()) => ATTEMPTS_MAX / 2,
                 _ => 1,

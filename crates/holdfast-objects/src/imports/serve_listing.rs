@@ -14,10 +14,10 @@ use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, WantedBodies};
+use holdfast_s3::remote::RemoteWalk;
 
 use super::serve::{in_time, record_at_source};
 use super::source::{ImportResult, Source};
-use super::source_listing::SourceWalk;
 use super::source_object::SourceVersion;
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -124,13 +124,13 @@ async fn source_names(
     {
         names.entry(list.after.clone()).or_default().theirs = source.list_key(&list.after).await?;
     }
-    let mut walk = SourceWalk::after(&list.after, source.has_versions && list.what != Listed::Objects);
+    let mut walk = RemoteWalk::after(&list.after, source.has_versions && list.what != Listed::Objects);
     (walk.prefix, walk.delimiter) = (list.prefix.clone(), list.delimiter.clone());
     walk.page_entries = walk.page_entries.min(list.count_max + 1);
     walk.is_over = after_is_listed.is_none() && list.after > list.prefix;
     let mut count = 0;
     while !walk.is_over && count < list.count_max as usize {
-        let page = walk.next_page(source).await?;
+        let page = source.next_page(&mut walk).await?;
         for (key, versions) in page.keys.into_iter().filter(|(key, _)| *key > list.after) {
             count += versions.len();
             names.entry(key).or_default().theirs = versions;

@@ -1,12 +1,9 @@
-//! Walks the listing of a source, key by key, whatever its pages look like.
-//!
-//! Stores return empty pages in the middle, split a key over pages, list markers apart from versions, and sort by
-//! folder. So a caller gets whole keys, but must not rely on their order, nor take an unlisted key for a deleted one.
+//! Lists the source of a bucket, as a whole or for one key.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
-use holdfast_s3::remote::{RemoteEntry, RemotePage};
+use holdfast_s3::remote::{RemoteEntry, RemotePage, RemoteWalk};
 
 use super::source::{ImportError, ImportResult, Source, bucket_call, parsed};
 use super::source_object::{SourceObject, SourceVersion};
@@ -15,173 +12,48 @@ use super::source_object::{SourceObject, SourceVersion};
 const SINGLE_KEY_ENTRIES: u32 = 32;
 
 /// The whole keys of one page, each with its versions from old to new.
-#[derive(Default)]
 pub(super) struct SourcePage {
     pub(super) keys: BTreeMap<String, Vec<SourceVersion>>,
     pub(super) prefixes: Vec<String>,
 }
 
-/// The position in a listing. After an error, the same page can be asked for again.
-#[derive(Default)]
-pub(super) struct SourceWalk {
-    pub(super) prefix: String,
-    pub(super) delimiter: String,
-    pub(super) page_entries: u32,
-    /// Whether to list all versions, or only the current objects.
-    pub(super) lists_versions: bool,
-    after: String,
-    token: Option<String>,
-    after_version: Option<String>,
-    /// Keys that may go on in the next page.
-    unfinished: BTreeMap<String, Vec<RemoteEntry>>,
-    /// An earlier position, by which a listing that runs in a circle is noticed (Brent's algorithm).
-    landmark: Option<(String, Option<String>, Option<String>)>,
-    pages: u64,
-    pub(super) is_over: bool,
-}
-
-impl SourceWalk {
-    pub(super) fn after(after: &str, lists_versions: bool) -> Self {
-        Self {
-            after: after.to_owned(),
-            lists_versions,
-            page_entries: PAGE_ENTRIES_MAX,
-            ..Self::default()
-        }
-    }
-
-    pub(super) async fn next_page(&mut self, source: Source<'_>) -> ImportResult<SourcePage> {
-        let parse = if self.lists_versions {
+impl Source<'_> {
+    /// After an error, the same page can be asked for again.
+    pub(super) async fn next_page(self, walk: &mut RemoteWalk) -> ImportResult<SourcePage> {
+        let parse = if walk.lists_versions {
             RemotePage::of_versions
         } else {
             RemotePage::of_objects
         };
-        let page = match source.send(&bucket_call(self.query())).await {
+        let page = match self.send(&bucket_call(walk.query())).await {
             Ok(response) => parsed(response, parse).await?,
             // MinIO refuses a prefix that none of its keys can have.
-            Err(error) if error.is_absence() && !self.prefix.is_empty() => RemotePage::default(),
+            Err(error) if error.is_absence() && !walk.prefix.is_empty() => RemotePage::default(),
             Err(error) => return Err(error),
         };
-        self.advance(page)
-    }
-
-    fn query(&self) -> Vec<(&'static str, String)> {
-        let mut query = vec![
-            ("encoding-type", "url".to_owned()),
-            ("max-keys", self.page_entries.to_string()),
-            ("prefix", self.prefix.clone()),
-            ("delimiter", self.delimiter.clone()),
-        ];
-        // A marker before the prefix skips nothing, and not every store accepts one.
-        let after = Some(self.after.clone()).filter(|after| after.starts_with(&self.prefix));
-        match (self.lists_versions, &self.token) {
-            (true, _) => {
-                query.extend(after.map(|after| ("key-marker", after)));
-                query.extend(self.after_version.clone().map(|id| ("version-id-marker", id)));
-            }
-            (false, Some(token)) => query.push(("continuation-token", token.clone())),
-            (false, None) => query.extend(after.map(|after| ("start-after", after))),
-        }
-        query.retain(|(_, value)| !value.is_empty());
-        query.push(match self.lists_versions {
-            true => ("versions", String::new()),
-            false => ("list-type", "2".to_owned()),
-        });
-        query
-    }
-
-    fn advance(&mut self, page: RemotePage) -> ImportResult<SourcePage> {
-        let last = page.entries.last();
-        if page.is_truncated {
-            let last_name = last.map(|entry| &entry.key).max(page.prefixes.last());
-            let next = match (self.lists_versions, page.next, last_name) {
-                (true, Some(key), _) => (key, None, page.next_version),
-                (false, Some(token), _) => (self.after.clone(), Some(token), None),
-                (_, None, Some(name)) => {
-                    let last = last.filter(|entry| self.lists_versions && entry.key == *name);
-                    (name.clone(), None, last.map(|entry| entry.version_id.clone()))
-                }
-                (_, None, None) => return Err(bad_paging("says that more follows, but not where")),
-            };
-            let is_here = (&next.0, &next.1, &next.2) == (&self.after, &self.token, &self.after_version);
-            if is_here || self.landmark.as_ref() == Some(&next) {
-                return Err(bad_paging("repeats a page instead of going on"));
-            }
-            self.pages += 1;
-            if self.pages.is_power_of_two() {
-                self.landmark = Some(next.clone());
-            }
-            (self.after, self.token, self.after_version) = next;
-        }
-        self.is_over = !page.is_truncated;
-        let may_go_on = page.is_truncated && self.lists_versions;
-        let last_value = page.entries.iter().rfind(|entry| !entry.is_marker);
-        let open = [
-            last,
-            last_value.filter(|value| Some(&value.key) > last.map(|last| &last.key)),
-        ];
-        let open = Vec::from_iter(open.into_iter().flatten().map(|entry| entry.key.clone()));
-        let mut keys = std::mem::take(&mut self.unfinished);
-        for entry in page.entries {
-            keys.entry(entry.key.clone()).or_default().push(entry);
-        }
-        if may_go_on {
-            let is_open = |key: &String| open.contains(key) || open.is_empty() && page.prefixes.is_empty();
-            self.unfinished = keys.extract_if(.., |key, _| is_open(key)).collect();
-        }
-        let keys = keys.into_iter().map(|(key, entries)| (key, oldest_first(entries)));
+        let page = walk
+            .advance(page)
+            .map_err(|error| ImportError::BadAnswer(error.to_string()))?;
+        let versions = |entries: Vec<RemoteEntry>| entries.into_iter().map(SourceVersion::listed).collect();
         Ok(SourcePage {
-            keys: keys.collect(),
+            keys: page
+                .keys
+                .into_iter()
+                .map(|(key, entries)| (key, versions(entries)))
+                .collect(),
             prefixes: page.prefixes,
         })
     }
-}
 
-fn bad_paging(what: &str) -> ImportError {
-    ImportError::BadAnswer(format!("has a listing that {what}"))
-}
-
-/// S3 lists a key's versions and markers together, the newest first, and their dates need not follow that order. A
-/// store that lists the two kinds apart leaves only the dates to tell how they alternate.
-fn oldest_first(mut listed: Vec<RemoteEntry>) -> Vec<SourceVersion> {
-    if listed.len() > 1 {
-        let mut ids = HashSet::new();
-        listed.retain(|entry| ids.insert(entry.version_id.clone()));
-    }
-    let newness = |entry: &RemoteEntry| (entry.is_latest, entry.modified_ms);
-    // SeaweedFS lists the null version last, and always calls it the latest.
-    if let Some(mut at) = listed.iter().position(|entry| entry.version_id == "null") {
-        listed[at].is_latest &= listed.iter().filter(|entry| entry.is_latest).count() == 1;
-        while at > 0 && newness(&listed[at]) > newness(&listed[at - 1]) {
-            listed.swap(at - 1, at);
-            at -= 1;
-        }
-    }
-    let kind_changes = listed.windows(2).filter(|pair| pair[0].is_marker != pair[1].is_marker);
-    if kind_changes.count() == 1 {
-        let second_kind = listed.partition_point(|entry| entry.is_marker == listed[0].is_marker);
-        let mut second = listed.split_off(second_kind).into_iter().peekable();
-        for entry in std::mem::take(&mut listed) {
-            listed.extend(std::iter::from_fn(|| {
-                second.next_if(|other| newness(other) > newness(&entry))
-            }));
-            listed.push(entry);
-        }
-        listed.extend(second);
-    }
-    listed.into_iter().rev().map(SourceVersion::listed).collect()
-}
-
-impl Source<'_> {
     /// The versions that the source lists for one key, from old to new.
     pub(super) async fn list_key(self, key: &str) -> ImportResult<Vec<SourceVersion>> {
-        let mut walk = SourceWalk::after("", self.has_versions);
+        let mut walk = RemoteWalk::after("", self.has_versions);
         walk.prefix = key.to_owned();
         walk.page_entries = if self.has_versions { SINGLE_KEY_ENTRIES } else { 1 };
         loop {
-            let mut page = walk.next_page(self).await?;
+            let mut page = self.next_page(&mut walk).await?;
             // The key sorts before all others with that prefix.
-            if walk.is_over || !page.keys.is_empty() || walk.unfinished.keys().any(|other| other != key) {
+            if walk.is_over || !page.keys.is_empty() || walk.has_begun_key_after(key) {
                 return Ok(page.keys.remove(key).unwrap_or_default());
             }
             walk.page_entries = PAGE_ENTRIES_MAX;
@@ -200,84 +72,8 @@ impl Source<'_> {
 
     /// Whether the source answers at all, so that a failure must be that of one object.
     pub(super) async fn is_up(self) -> bool {
-        let mut walk = SourceWalk::after("", false);
+        let mut walk = RemoteWalk::after("", false);
         walk.page_entries = 1;
-        walk.next_page(self).await.is_ok()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An id that begins with `m` is that of a marker. Its digit is its date.
-    fn page(entries: &[(&str, &str)], next: Option<&str>) -> RemotePage {
-        let entry = |(key, id): &(&str, &str)| RemoteEntry {
-            key: (*key).to_owned(),
-            version_id: (*id).to_owned(),
-            is_marker: id.starts_with('m'),
-            is_latest: false,
-            etag: String::new(),
-            size: 0,
-            modified_ms: id[1..].parse().unwrap(),
-        };
-        RemotePage {
-            entries: entries.iter().map(entry).collect(),
-            is_truncated: next.is_some(),
-            next: next.map(str::to_owned),
-            ..RemotePage::default()
-        }
-    }
-
-    fn walked(pages: Vec<RemotePage>) -> ImportResult<String> {
-        let (mut walk, mut words) = (SourceWalk::after("", true), Vec::new());
-        for page in pages {
-            for (key, versions) in walk.advance(page)?.keys {
-                words.push(key);
-                words.extend(versions.into_iter().map(|version| version.id));
-            }
-        }
-        Ok(words.join(" "))
-    }
-
-    #[test]
-    fn a_key_stays_whole_across_empty_and_overlapping_pages() {
-        let pages = vec![
-            page(&[("a", "v1"), ("b", "v3")], Some("1")),
-            page(&[], Some("2")),
-            page(&[("b", "v3"), ("b", "v2")], Some("3")),
-            page(&[("b", "v1"), ("c", "v1")], None),
-        ];
-        assert_eq!(walked(pages).unwrap(), "a v1 b v1 v2 v3 c v1");
-    }
-
-    #[test]
-    fn dates_order_markers_only_if_they_are_listed_apart() {
-        let apart = page(&[("a", "v3"), ("a", "v1"), ("a", "m4"), ("a", "m2")], None);
-        assert_eq!(walked(vec![apart]).unwrap(), "a v1 m2 v3 m4");
-        let together = page(&[("a", "v1"), ("a", "m3"), ("a", "v2")], None);
-        assert_eq!(walked(vec![together]).unwrap(), "a v2 m3 v1");
-    }
-
-    #[test]
-    fn a_null_version_that_is_always_listed_last_gets_its_place() {
-        for (is_other_latest, null_ms, expected) in [
-            (true, 0, "a null v1 v3"),
-            (true, 2, "a v1 null v3"),
-            (false, 3, "a v1 v3 null"),
-        ] {
-            let mut listed = page(&[("a", "v3"), ("a", "v1"), ("a", "v0")], None);
-            listed.entries[0].is_latest = is_other_latest;
-            let null = &mut listed.entries[2];
-            (null.version_id, null.is_latest, null.modified_ms) = ("null".into(), true, null_ms);
-            assert_eq!(walked(vec![listed]).unwrap(), expected);
-        }
-    }
-
-    #[test]
-    fn a_listing_that_runs_in_a_circle_is_an_error() {
-        let pages = ["1", "2", "3"].into_iter().cycle().take(9);
-        let error = walked(pages.map(|next| page(&[], Some(next))).collect()).unwrap_err();
-        assert!(error.to_string().contains("repeats a page"), "{error}");
+        self.next_page(&mut walk).await.is_ok()
     }
 }

@@ -11,6 +11,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
 use holdfast_s3::configuration::quota::Quota;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::error::ErrorCode::TooManyBuckets;
 use serde::{Deserialize, Serialize};
 
@@ -235,8 +236,12 @@ pub(crate) async fn require_room_for_bucket(backend: &Backend, bucket: &Bucket, 
 }
 
 /// Refuses a deletion that would evade a quota, unless an operator asks for it. A new bucket of the same name would
-/// have no quota.
+/// have no quota. Also refuses a bucket whose source may have objects that are not here yet (rule M9).
 pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Bucket) -> BackendResult<()> {
+    if bucket.settings.has_source() {
+        let message = "The bucket is being imported. End that first, with `holdfast import finish --abandon`.";
+        return Err(InvalidRequest.because(message).into());
+    }
     if caller.manages_keys {
         return Ok(());
     }

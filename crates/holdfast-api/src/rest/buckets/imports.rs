@@ -8,7 +8,7 @@ use holdfast_client::types::imports::{
 };
 use holdfast_client::types::status::Success;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::imports::{self, ImportChange, ImportReport};
+use holdfast_objects::admin::imports::{self, ImportChange, ImportPhase, ImportReport};
 use holdfast_objects::remotes::BucketSource;
 
 use super::InBucket;
@@ -45,13 +45,13 @@ fn import_status(report: ImportReport) -> ImportStatus {
         remote,
         source_bucket,
         stage: match report.stage {
-            imports::ImportStage::Paused => ImportStage::Paused,
-            imports::ImportStage::Copying => ImportStage::Copying,
-            imports::ImportStage::Following => ImportStage::Following,
-            imports::ImportStage::Verifying => ImportStage::Verifying,
-            imports::ImportStage::Verified => ImportStage::Verified,
-            imports::ImportStage::StillChanging => ImportStage::StillChanging,
-            imports::ImportStage::Finished => ImportStage::Finished,
+            ImportPhase::Paused => ImportStage::Paused,
+            ImportPhase::Copying => ImportStage::Copying,
+            ImportPhase::Following => ImportStage::Following,
+            ImportPhase::Verifying => ImportStage::Verifying,
+            ImportPhase::Verified => ImportStage::Verified,
+            ImportPhase::StillChanging => ImportStage::StillChanging,
+            ImportPhase::Finished => ImportStage::Finished,
         },
         node: Some(progress.node.clone()).filter(|name| !name.is_empty()),
         updated: (progress.updated_ms > 0).then(|| time(progress.updated_ms)),

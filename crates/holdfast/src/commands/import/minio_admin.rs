@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::commands::import::source::{ReadError, bounded_body, broken_body, with_retries};
+use crate::commands::import::source::{SourceError, bounded_body, broken_body, with_retries};
 use crate::failure::Failure;
 
 /// MinIO answers from stored figures, so a longer silence means that it hangs.
@@ -83,17 +83,17 @@ impl MinioAdmin {
     }
 
     /// `None`: the store is not MinIO.
-    pub async fn usage(&self) -> Result<Option<StoreUsage>, ReadError> {
+    pub async fn usage(&self) -> Result<Option<StoreUsage>, SourceError> {
         self.get("datausageinfo").await
     }
 
-    pub async fn quota_bytes(&self, bucket: &str) -> Result<Option<u64>, ReadError> {
+    pub async fn quota_bytes(&self, bucket: &str) -> Result<Option<u64>, SourceError> {
         let route = format!("get-bucket-quota?bucket={}", encode_component(bucket));
         let quota: BucketQuota = self.get(&route).await?.unwrap_or_default();
         Ok([quota.size, quota.quota].into_iter().find(|bytes| *bytes > 0))
     }
 
-    async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<Option<T>, ReadError> {
+    async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<Option<T>, SourceError> {
         with_retries(async || {
             let response = self.signed(route)?.send().await.map_err(broken_body)?;
             let status = response.status();
@@ -103,10 +103,10 @@ impl MinioAdmin {
     }
 
     /// The admin API wants the signature in a header, whereas the S3 client signs URLs.
-    fn signed(&self, route: &str) -> Result<reqwest::RequestBuilder, ReadError> {
+    fn signed(&self, route: &str) -> Result<reqwest::RequestBuilder, SourceError> {
         let url = format!("{}/minio/admin/v3/{route}", self.remote.url.trim_end_matches('/'));
-        let url = reqwest::Url::parse(&url).map_err(ReadError::broken)?;
-        let request = http::Request::get(url.as_str()).body(()).map_err(ReadError::broken)?;
+        let url = reqwest::Url::parse(&url).map_err(SourceError::broken)?;
+        let request = http::Request::get(url.as_str()).body(()).map_err(SourceError::broken)?;
         let (mut head, ()) = request.into_parts();
         let signer = RequestSigner {
             key_id: &self.remote.access_key_id,
@@ -116,25 +116,25 @@ impl MinioAdmin {
         };
         signer
             .sign(&mut head)
-            .map_err(|error| ReadError::broken(error.message))?;
+            .map_err(|error| SourceError::broken(error.message))?;
         Ok(self.http.get(url).headers(head.headers))
     }
 }
 
 /// The admin API writes even its errors in JSON. Other stores take the path for a key, and answer in XML.
-fn read_answer<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<Option<T>, ReadError> {
+fn read_answer<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<Option<T>, SourceError> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     match answer["Code"].as_str() {
         _ if status == StatusCode::SERVICE_UNAVAILABLE || status == StatusCode::TOO_MANY_REQUESTS => {
-            Err(ReadError::refused("SlowDown"))
+            Err(SourceError::refused("SlowDown"))
         }
         Some(code) if code.contains("NoSuchQuota") => Ok(None),
-        Some(code) => Err(ReadError::refused(code)),
+        Some(code) => Err(SourceError::refused(code)),
         None if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED => {
-            Err(ReadError::refused("InternalError"))
+            Err(SourceError::refused("InternalError"))
         }
         None if status.is_success() && answer.is_object() => {
-            T::deserialize(answer).map(Some).map_err(ReadError::broken)
+            T::deserialize(answer).map(Some).map_err(SourceError::broken)
         }
         None => Ok(None),
     }

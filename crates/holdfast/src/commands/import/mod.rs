@@ -20,7 +20,7 @@ use clap::{Args, Subcommand};
 
 use crate::commands::import::check::CheckArgs;
 use crate::commands::import::finish::FinishArgs;
-use crate::commands::import::start::StartArgs;
+use crate::commands::import::start::BeginArgs;
 use crate::commands::import::status::{SelectionArgs, StatusArgs};
 use crate::failure::Failure;
 
@@ -35,7 +35,7 @@ pub struct ImportArgs {
     #[command(subcommand)]
     command: Option<ImportCommand>,
     #[command(flatten)]
-    start: StartArgs,
+    start: BeginArgs,
 }
 
 #[derive(Subcommand, Debug)]

@@ -7,7 +7,7 @@ use holdfast_client::types::versions::VersioningState;
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
-use crate::commands::import::plan::{BucketAction, BucketPlan};
+use crate::commands::import::plan::{BucketAction, BucketImport};
 use crate::commands::import::wording::grouped;
 use crate::failure::Failure;
 use crate::terminal::print::Printer;
@@ -19,7 +19,7 @@ const LOCKS: &str = "Locks come along. Nobody can delete a version under a compl
 const LIFECYCLE: &str = "Lifecycle rules delete nothing until `holdfast import finish`, which says what will expire.";
 
 pub struct Preview<'a> {
-    pub plans: &'a [BucketPlan],
+    pub plans: &'a [BucketImport],
     /// The words of `--leave-out`.
     pub left_out: &'a [String],
     /// About the source as a whole, and about its access keys.
@@ -103,7 +103,7 @@ impl Preview<'_> {
     }
 }
 
-fn headline(plan: &BucketPlan) -> String {
+fn headline(plan: &BucketImport) -> String {
     match plan.action {
         BucketAction::Start => {}
         BucketAction::Continue => return "its import has begun, and its configurations stay as they are".to_owned(),
@@ -130,7 +130,7 @@ fn headline(plan: &BucketPlan) -> String {
     format!("{size}; with {}", settings.join(", "))
 }
 
-fn plan_json(plan: &BucketPlan) -> Value {
+fn plan_json(plan: &BucketImport) -> Value {
     json!({
         "bucket": plan.bucket,
         "action": plan.action,
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn each_missing_word_is_asked_for_once_and_can_be_pasted() {
-        let mut plan = BucketPlan::default();
+        let mut plan = BucketImport::default();
         for word in ["transitions", "transitions", "replication", "bucket:a b"] {
             plan.omissions.push(Omission {
                 word: word.to_owned(),

@@ -23,7 +23,7 @@ const FAILED_ATTEMPTS_MAX: u32 = 2;
 
 /// Why a request to a store failed.
 #[derive(Debug)]
-pub struct ReadError {
+pub struct SourceError {
     /// S3's error code. `None`: there was no complete answer.
     pub code: Option<String>,
     pub reason: String,
@@ -31,7 +31,7 @@ pub struct ReadError {
     exit: Exit,
 }
 
-impl ReadError {
+impl SourceError {
     pub fn broken(why: impl std::fmt::Display) -> Self {
         Self {
             code: None,
@@ -77,7 +77,7 @@ impl ReadError {
     }
 }
 
-impl From<Error> for ReadError {
+impl From<Error> for SourceError {
     fn from(error: Error) -> Self {
         let exit = match error.kind {
             ErrorKind::Denied => Exit::Denied,
@@ -110,25 +110,25 @@ impl StoreReader {
     }
 
     /// `what` completes "cannot be read from the store".
-    pub fn failure(&self, what: &str, error: &ReadError) -> Failure {
+    pub fn failure(&self, what: &str, error: &SourceError) -> Failure {
         let what = format!("{what} cannot be read from {}: {}", self.name, error.reason);
         Failure::new(what, &error.advice).exit(error.exit)
     }
 
     /// For callers that retry by themselves.
-    pub async fn send_once(&self, request: S3Request<'_>) -> Result<Response, ReadError> {
+    pub async fn send_once(&self, request: S3Request<'_>) -> Result<Response, SourceError> {
         Ok(self.s3.send(request).await?)
     }
 
-    pub async fn send<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Response, ReadError> {
+    pub async fn send<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Response, SourceError> {
         with_retries(async || self.send_once(request()).await).await
     }
 
-    pub async fn body<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Vec<u8>, ReadError> {
+    pub async fn body<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Vec<u8>, SourceError> {
         with_retries(async || bounded_body(self.s3.send(request()).await?).await).await
     }
 
-    pub async fn document<'a>(&self, request: impl Fn() -> S3Request<'a>, root: &str) -> Result<Element, ReadError> {
+    pub async fn document<'a>(&self, request: impl Fn() -> S3Request<'a>, root: &str) -> Result<Element, SourceError> {
         parse(&self.body(request).await?, root)
     }
 
@@ -159,7 +159,7 @@ impl StoreReader {
     }
 
     /// The text of a sub-resource of a bucket. `None`: the bucket has none, or the store lacks the feature.
-    pub async fn subresource(&self, bucket: &str, name: &'static str) -> Result<Option<Vec<u8>>, ReadError> {
+    pub async fn subresource(&self, bucket: &str, name: &'static str) -> Result<Option<Vec<u8>>, SourceError> {
         let request = || S3Request::bucket(Method::Get, bucket).query(name, "");
         match self.body(request).await {
             Ok(body) => Ok(Some(body).filter(|body| !means_none(body))),
@@ -174,7 +174,7 @@ impl StoreReader {
         bucket: &str,
         name: &'static str,
         root: &str,
-    ) -> Result<Option<Element>, ReadError> {
+    ) -> Result<Option<Element>, SourceError> {
         let body = self.subresource(bucket, name).await?;
         let document = body.map(|body| parse(&body, root)).transpose()?;
         Ok(document.filter(|document| !document.is_empty()))
@@ -187,27 +187,27 @@ fn means_none(body: &[u8]) -> bool {
     body.trim_ascii().is_empty() || xml::parse(body, "ListBucketResult").is_ok()
 }
 
-fn parse(body: &[u8], root: &str) -> Result<Element, ReadError> {
-    xml::parse(body, root).map_err(|_| ReadError::broken(format_args!("it is not an XML document {root}")))
+fn parse(body: &[u8], root: &str) -> Result<Element, SourceError> {
+    xml::parse(body, root).map_err(|_| SourceError::broken(format_args!("it is not an XML document {root}")))
 }
 
-pub async fn bounded_body(mut response: Response) -> Result<Vec<u8>, ReadError> {
+pub async fn bounded_body(mut response: Response) -> Result<Vec<u8>, SourceError> {
     let mut body = Vec::new();
     while let Some(bytes) = response.chunk().await.map_err(broken_body)? {
         body.extend_from_slice(&bytes);
         if body.len() > DOCUMENT_BYTES_MAX {
-            return Err(ReadError::broken("it is too long"));
+            return Err(SourceError::broken("it is too long"));
         }
     }
     Ok(body)
 }
 
 /// The URL is left out, because it holds a signature.
-pub fn broken_body(error: reqwest::Error) -> ReadError {
-    ReadError::broken(error.without_url())
+pub fn broken_body(error: reqwest::Error) -> SourceError {
+    SourceError::broken(error.without_url())
 }
 
-pub async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, ReadError>) -> Result<T, ReadError> {
+pub async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, SourceError>) -> Result<T, SourceError> {
     let (mut attempts, mut backoff) = (1, BACKOFF_FIRST);
     loop {
         match attempt().await {
@@ -225,15 +225,15 @@ mod tests {
     #[test]
     fn only_a_missing_configuration_counts_as_absent() {
         for code in ["NoSuchTagSet", "NotFound", "ObjectLockConfigurationNotFoundError"] {
-            assert!(ReadError::refused(code).is_absent(), "{code}");
+            assert!(SourceError::refused(code).is_absent(), "{code}");
         }
         for code in ["NoSuchBucket", "AccessDenied", "InternalError", "SlowDown"] {
             assert!(
-                !ReadError::refused(code).is_absent() && !ReadError::refused(code).is_unimplemented(),
+                !SourceError::refused(code).is_absent() && !SourceError::refused(code).is_unimplemented(),
                 "{code}"
             );
         }
-        assert!(!ReadError::broken("cut off").is_absent());
+        assert!(!SourceError::broken("cut off").is_absent());
     }
 
     #[test]
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn throttling_is_retried_longest_and_a_refusal_never() {
         let attempts =
-            ["SlowDownRead", "InternalError", "AccessDenied"].map(|code| ReadError::refused(code).attempts_max());
+            ["SlowDownRead", "InternalError", "AccessDenied"].map(|code| SourceError::refused(code).attempts_max());
         assert_eq!(attempts, [THROTTLED_ATTEMPTS_MAX, FAILED_ATTEMPTS_MAX, 1]);
     }
 }

@@ -13,7 +13,7 @@ use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::commands::import::minio_admin::MinioAdmin;
 use crate::commands::import::minio_keys::KeyImport;
 use crate::commands::import::named_keys::NamedKeys;
-use crate::commands::import::plan::{BucketAction, BucketPlan, ClusterInventory, Planner};
+use crate::commands::import::plan::{BucketAction, BucketImport, ClusterInventory, Planner};
 use crate::commands::import::preview::Preview;
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::wording::amount;
@@ -29,7 +29,7 @@ const HIDDEN_KEYS: &str =
     "MinIO's listings can hide the key a/b while the key a exists. Name such keys with --also FILE.";
 
 #[derive(Args, Debug)]
-pub struct StartArgs {
+pub struct BeginArgs {
     /// The store to import from, as named by `holdfast remote set`
     #[arg(required = true)]
     remote: Option<String>,
@@ -61,7 +61,7 @@ pub struct StartArgs {
 }
 
 /// Runs `import REMOTE`.
-pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
+pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let name = args.remote.as_deref().unwrap_or_default();
     let connection = RestArgs {
         to: args.rest.clone(),
@@ -99,7 +99,7 @@ pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
             format!("remove the causes that the preview names, or go on without them by adding {flags}"),
         ));
     }
-    let new: Vec<&BucketPlan> = plans.iter().filter(|plan| plan.action == BucketAction::Start).collect();
+    let new: Vec<&BucketImport> = plans.iter().filter(|plan| plan.action == BucketAction::Start).collect();
     if !args.yes && (!new.is_empty() || keys.is_some()) {
         let with_keys = if keys.is_some() { " and the access keys" } else { "" };
         let warning = format!(
@@ -129,7 +129,7 @@ pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
         )?;
         out.flush()?;
     }
-    let is_running = |plan: &&BucketPlan| matches!(plan.action, BucketAction::Start | BucketAction::Continue);
+    let is_running = |plan: &&BucketImport| matches!(plan.action, BucketAction::Start | BucketAction::Continue);
     let running: Vec<String> = plans
         .iter()
         .filter(is_running)
@@ -156,7 +156,7 @@ async fn plan_all(
     remote: RemoteJson,
     cluster: &ClusterInventory,
     buckets: &[String],
-) -> Result<(Vec<BucketPlan>, Vec<String>), Failure> {
+) -> Result<(Vec<BucketImport>, Vec<String>), Failure> {
     let key_id = remote.access_key_id.clone();
     let minio = MinioAdmin::new(remote)?;
     let (usage, note) = match minio.usage().await {

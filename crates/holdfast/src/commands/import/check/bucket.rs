@@ -14,8 +14,8 @@ use reqwest::header::HeaderMap;
 
 use super::compare::{DifferenceKind, KeyComparison};
 use super::details::VersionAddress;
-use super::listing::{KeyHistory, ListedVersion, NULL_ID, VersionListing};
-use crate::commands::import::source::{ReadError, StoreReader};
+use super::listing::{CheckedKey, CheckedVersion, NULL_ID, VersionListing};
+use crate::commands::import::source::{SourceError, StoreReader};
 use crate::failure::{Exit, Failure};
 
 const KEYS_AT_ONCE: usize = 16;
@@ -24,14 +24,14 @@ const VERSIONS_AT_ONCE: usize = 4;
 /// A key, and its versions in each listing.
 struct ListedKey {
     key: String,
-    source: Vec<ListedVersion>,
-    here: Vec<ListedVersion>,
+    source: Vec<CheckedVersion>,
+    here: Vec<CheckedVersion>,
 }
 
 /// A listing, and its next key once that has been read.
 struct PeekedListing<'a> {
     listing: VersionListing<'a>,
-    next: Option<KeyHistory>,
+    next: Option<CheckedKey>,
 }
 
 pub struct BucketCheck<'a> {
@@ -56,7 +56,7 @@ impl BucketCheck<'_> {
         keys.map_ok(|key| self.compare(key)).try_buffered(KEYS_AT_ONCE)
     }
 
-    fn listing_failure(&self, store: &StoreReader, error: &ReadError) -> Failure {
+    fn listing_failure(&self, store: &StoreReader, error: &SourceError) -> Failure {
         store.failure(&format!("the listing of bucket {}", self.bucket), error)
     }
 
@@ -97,7 +97,7 @@ impl BucketCheck<'_> {
             source = self.hidden_versions(&key, &here).await?;
         }
         let mut comparison = KeyComparison::of(&source, &here, self.created_ms);
-        let is_current = |version: &ListedVersion| [&source, &here].iter().all(|all| all.first() == Some(version));
+        let is_current = |version: &CheckedVersion| [&source, &here].iter().all(|all| all.first() == Some(version));
         let details = stream::iter(std::mem::take(&mut comparison.alike)).map(async |version| {
             let address = VersionAddress {
                 bucket: self.bucket,
@@ -129,7 +129,7 @@ impl BucketCheck<'_> {
 
     /// Those of the versions here that the source has, although its listing lacks their key at this place.
     /// The source answers a HEAD of a delete marker with 405.
-    async fn hidden_versions(&self, key: &str, here: &[ListedVersion]) -> Result<Vec<ListedVersion>, Failure> {
+    async fn hidden_versions(&self, key: &str, here: &[CheckedVersion]) -> Result<Vec<CheckedVersion>, Failure> {
         let mut found = Vec::new();
         for version in here {
             let address = VersionAddress {
@@ -152,7 +152,7 @@ impl BucketCheck<'_> {
 }
 
 /// The version that a HEAD describes. Its date has only seconds, so within the same second the copy's is taken.
-fn version_in(headers: &HeaderMap, copy: &ListedVersion) -> ListedVersion {
+fn version_in(headers: &HeaderMap, copy: &CheckedVersion) -> CheckedVersion {
     let text = |name| {
         headers
             .get(name)
@@ -160,7 +160,7 @@ fn version_in(headers: &HeaderMap, copy: &ListedVersion) -> ListedVersion {
             .unwrap_or_default()
     };
     let modified_s = parse_http_date(text("last-modified")).unwrap_or_default();
-    ListedVersion {
+    CheckedVersion {
         id: copy.id.clone(),
         is_marker: false,
         modified_ms: if copy.modified_ms / 1_000 == modified_s {

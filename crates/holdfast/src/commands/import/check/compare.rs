@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_s3::encoding::time::iso_date;
 use serde::Serialize;
 
-use super::listing::{ListedVersion, NULL_ID};
+use super::listing::{CheckedVersion, NULL_ID};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -33,14 +33,14 @@ pub struct VersionDifference {
 pub struct KeyComparison {
     pub differences: Vec<VersionDifference>,
     /// The versions that both listings show alike.
-    pub alike: Vec<ListedVersion>,
+    pub alike: Vec<CheckedVersion>,
 }
 
 impl KeyComparison {
     /// `created_ms` is when the bucket was created here. No client can have written before that.
-    pub fn of(source: &[ListedVersion], here: &[ListedVersion], created_ms: u64) -> Self {
+    pub fn of(source: &[CheckedVersion], here: &[CheckedVersion], created_ms: u64) -> Self {
         let mut comparison = Self::default();
-        let mut unmatched: BTreeMap<&str, (usize, &ListedVersion)> = here
+        let mut unmatched: BTreeMap<&str, (usize, &CheckedVersion)> = here
             .iter()
             .enumerate()
             .map(|(place, version)| (version.id.as_str(), (place, version)))
@@ -71,7 +71,7 @@ impl KeyComparison {
         comparison
     }
 
-    pub fn add(&mut self, kind: DifferenceKind, version: &ListedVersion, detail: &str) {
+    pub fn add(&mut self, kind: DifferenceKind, version: &CheckedVersion, detail: &str) {
         self.differences.push(VersionDifference {
             kind,
             version_id: version.id.clone(),
@@ -80,11 +80,11 @@ impl KeyComparison {
     }
 }
 
-fn listed_difference(original: &ListedVersion, copy: &ListedVersion) -> Option<String> {
+fn listed_difference(original: &CheckedVersion, copy: &CheckedVersion) -> Option<String> {
     if original == copy {
         return None;
     }
-    let fields = |version: &ListedVersion| {
+    let fields = |version: &CheckedVersion| {
         [
             ("delete marker", version.is_marker.to_string()),
             ("size", version.size.to_string()),
@@ -107,10 +107,10 @@ mod tests {
 
     fn kinds(source: &[(&str, u64)], here: &[(&str, u64)]) -> Vec<DifferenceKind> {
         let listed = |versions: &[(&str, u64)]| {
-            Vec::from_iter(versions.iter().map(|(id, modified_ms)| ListedVersion {
+            Vec::from_iter(versions.iter().map(|(id, modified_ms)| CheckedVersion {
                 id: (*id).to_owned(),
                 modified_ms: *modified_ms,
-                ..ListedVersion::default()
+                ..CheckedVersion::default()
             }))
         };
         let comparison = KeyComparison::of(&listed(source), &listed(here), CREATED_MS);

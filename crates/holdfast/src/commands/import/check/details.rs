@@ -8,7 +8,7 @@ use holdfast_s3::model::object_headers::{CONTENT_TYPE_DEFAULT, USER_METADATA_PRE
 use reqwest::Response;
 use reqwest::header::HeaderMap;
 
-use crate::commands::import::source::{ReadError, StoreReader, broken_body, with_retries};
+use crate::commands::import::source::{SourceError, StoreReader, broken_body, with_retries};
 
 /// Each header or tag by its name.
 type VersionDetails = BTreeMap<String, String>;
@@ -35,9 +35,9 @@ impl<'a> VersionAddress<'a> {
         source: &StoreReader,
         here: &StoreReader,
         bodies: bool,
-    ) -> Result<Option<String>, ReadError> {
+    ) -> Result<Option<String>, SourceError> {
         if self.key.split('/').any(|segment| matches!(segment, "." | "..")) {
-            return Err(ReadError::broken(
+            return Err(SourceError::broken(
                 "this command cannot address a key with . or .. between slashes",
             ));
         }
@@ -58,7 +58,7 @@ impl<'a> VersionAddress<'a> {
         Ok(Some(differences.join("; ")).filter(|text| !text.is_empty()))
     }
 
-    async fn details(self, store: &StoreReader) -> Result<VersionDetails, ReadError> {
+    async fn details(self, store: &StoreReader) -> Result<VersionDetails, SourceError> {
         let mut details = kept_headers(store.send(|| self.request(Method::Head)).await?.headers());
         let tagging = match store
             .document(|| self.request(Method::Get).query("tagging", ""), "Tagging")
@@ -108,7 +108,7 @@ fn differences(original: &VersionDetails, copy: &VersionDetails) -> Vec<String> 
 }
 
 /// The offset of the first byte that differs, or that only one body has.
-async fn first_difference(mut one: Response, mut other: Response) -> Result<Option<u64>, ReadError> {
+async fn first_difference(mut one: Response, mut other: Response) -> Result<Option<u64>, SourceError> {
     let (mut offset, mut left, mut right) = (0, Default::default(), Default::default());
     loop {
         for (pending, response) in [(&mut left, &mut one), (&mut right, &mut other)] {

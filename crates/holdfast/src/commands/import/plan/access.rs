@@ -8,7 +8,7 @@ use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::model::acl::ObjectOwnership;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
-use super::BucketPlan;
+use super::BucketImport;
 use crate::commands::import::minio_keys::narrow_bucket_policy;
 
 const RESTRICT_PUBLIC: &str = "RestrictPublicBuckets";
@@ -19,7 +19,7 @@ const SWITCHES: [&str; 4] = [
     RESTRICT_PUBLIC,
 ];
 
-impl BucketPlan {
+impl BucketImport {
     /// `is_restricted`: the source's public access block may keep a public policy from having effect.
     pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool) {
         let narrowed = narrow_bucket_policy(text);
@@ -109,10 +109,10 @@ mod tests {
     use super::super::element;
     use super::*;
 
-    fn plan() -> BucketPlan {
-        BucketPlan {
+    fn plan() -> BucketImport {
+        BucketImport {
             bucket: "photos".to_owned(),
-            ..BucketPlan::default()
+            ..BucketImport::default()
         }
     }
 

@@ -9,10 +9,10 @@ use holdfast_client::types::buckets::{NewBucketPolicy, NewConfiguration, Ownersh
 use holdfast_client::types::imports::{ChangeImport, StartImport};
 use holdfast_client::types::versions::VersioningUpdate;
 
-use super::BucketPlan;
+use super::BucketImport;
 use crate::failure::Failure;
 
-impl BucketPlan {
+impl BucketImport {
     pub async fn start(&self, remote: &str, rest: &RestClient, s3: Option<&S3Client>) -> Result<(), Failure> {
         let bucket = &self.bucket;
         let start = StartImport {

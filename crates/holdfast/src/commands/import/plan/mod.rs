@@ -44,7 +44,7 @@ pub enum BucketAction {
 }
 
 #[derive(Default, Debug)]
-pub struct BucketPlan {
+pub struct BucketImport {
     pub bucket: String,
     pub action: BucketAction,
     pub usage: Option<BucketUsage>,
@@ -63,7 +63,7 @@ pub struct BucketPlan {
     public_access_block: Vec<&'static str>,
 }
 
-impl BucketPlan {
+impl BucketImport {
     fn omit(&mut self, word: &str, what: impl Into<String>) {
         self.omissions.push(Omission {
             word: word.to_owned(),
@@ -131,7 +131,7 @@ impl ClusterInventory {
 }
 
 #[cfg(test)]
-impl BucketPlan {
+impl BucketImport {
     fn words(&self) -> Vec<&str> {
         self.omissions.iter().map(|omission| omission.word.as_str()).collect()
     }

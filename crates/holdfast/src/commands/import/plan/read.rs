@@ -14,10 +14,10 @@ use holdfast_s3::model::encryption::{KMS_KEY_DEFAULT, key_name};
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::sts::is_name;
 
-use super::{BucketAction, BucketPlan, ClusterInventory};
+use super::{BucketAction, BucketImport, ClusterInventory};
 use crate::byte_size::show_bytes;
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
-use crate::commands::import::source::{ReadError, StoreReader};
+use crate::commands::import::source::{SourceError, StoreReader};
 use crate::commands::import::wording::has_begun;
 use crate::failure::Failure;
 
@@ -32,11 +32,11 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    pub async fn plan(&self, bucket: &str) -> Result<BucketPlan, Failure> {
-        let mut plan = BucketPlan {
+    pub async fn plan(&self, bucket: &str) -> Result<BucketImport, Failure> {
+        let mut plan = BucketImport {
             bucket: bucket.to_owned(),
             usage: self.usage.and_then(|usage| usage.of(bucket)),
-            ..BucketPlan::default()
+            ..BucketImport::default()
         };
         match action_for(bucket, &self.source.name, self.cluster) {
             Ok(action) => plan.action = action,
@@ -56,7 +56,7 @@ impl Planner<'_> {
     }
 
     /// No import can start without these two, so they cannot be left out.
-    async fn read_versioning(&self, plan: &mut BucketPlan) -> Result<(), Failure> {
+    async fn read_versioning(&self, plan: &mut BucketImport) -> Result<(), Failure> {
         let bucket = plan.bucket.clone();
         let read = async |name, root| {
             let document = self.source.configuration(&bucket, name, root).await;
@@ -71,12 +71,12 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn read(&self, plan: &mut BucketPlan, name: &'static str, root: &str) -> Option<Element> {
+    async fn read(&self, plan: &mut BucketImport, name: &'static str, root: &str) -> Option<Element> {
         let document = self.source.configuration(&plan.bucket, name, root).await;
         plan.unless_unreadable(name, document)
     }
 
-    async fn read_configurations(&self, plan: &mut BucketPlan) {
+    async fn read_configurations(&self, plan: &mut BucketImport) {
         if let Some(document) = self.read(plan, ENCRYPTION.name, ENCRYPTION.root).await {
             plan.add_encryption(document, self.cluster);
         }
@@ -94,7 +94,7 @@ impl Planner<'_> {
         }
     }
 
-    async fn read_access(&self, plan: &mut BucketPlan) {
+    async fn read_access(&self, plan: &mut BucketImport) {
         if let Some(acl) = self.read(plan, "acl", "AccessControlPolicy").await {
             plan.add_acl(&acl, self.key_id);
         }
@@ -116,7 +116,7 @@ impl Planner<'_> {
         }
     }
 
-    async fn read_quota(&self, plan: &mut BucketPlan) {
+    async fn read_quota(&self, plan: &mut BucketImport) {
         let Some(minio) = self.minio else { return };
         let quota = minio.quota_bytes(&plan.bucket).await;
         if let Some(bytes) = plan.unless_unreadable(QUOTA.name, quota) {
@@ -124,7 +124,7 @@ impl Planner<'_> {
         }
     }
 
-    async fn read_unsupported(&self, plan: &mut BucketPlan) {
+    async fn read_unsupported(&self, plan: &mut BucketImport) {
         if self
             .read(plan, "replication", "ReplicationConfiguration")
             .await
@@ -176,8 +176,8 @@ fn action_for(bucket: &str, remote: &str, cluster: &ClusterInventory) -> Result<
     }
 }
 
-impl BucketPlan {
-    fn unless_unreadable<T>(&mut self, name: &str, read: Result<Option<T>, ReadError>) -> Option<T> {
+impl BucketImport {
+    fn unless_unreadable<T>(&mut self, name: &str, read: Result<Option<T>, SourceError>) -> Option<T> {
         read.unwrap_or_else(|error| {
             let what = format!("its {name}, if it has any, because it cannot be read: {}", error.reason);
             self.omit(&format!("unreadable-{name}"), what);
@@ -305,7 +305,7 @@ mod tests {
     fn a_default_retention_is_kept_or_named() {
         for (period, days) in [("<Days>7</Days><Years>0</Years>", Some(7)), ("<Days>x</Days>", None)] {
             let rule = format!("<Rule><DefaultRetention><Mode>COMPLIANCE</Mode>{period}</DefaultRetention></Rule>");
-            let mut plan = BucketPlan::default();
+            let mut plan = BucketImport::default();
             plan.add_object_lock(&element("ObjectLockConfiguration", &rule));
             assert_eq!(plan.default_retention.and_then(|retention| retention.days), days);
             assert_eq!(plan.omissions.is_empty(), days.is_some());
@@ -314,9 +314,9 @@ mod tests {
 
     #[test]
     fn what_cannot_be_read_is_an_omission() {
-        let mut plan = BucketPlan::default();
+        let mut plan = BucketImport::default();
         assert_eq!(plan.unless_unreadable::<()>("cors", Ok(None)), None);
-        plan.unless_unreadable::<()>("policy", Err(ReadError::refused("AccessDenied")));
+        plan.unless_unreadable::<()>("policy", Err(SourceError::refused("AccessDenied")));
         assert_eq!(plan.words(), ["unreadable-policy"]);
     }
 }

@@ -9,13 +9,13 @@ use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::notification::{EventName, NOTIFICATION, NotificationRules};
 use holdfast_s3::encoding::xml::Element;
 
-use super::{BucketPlan, checked};
+use super::{BucketImport, checked};
 
 /// MinIO's extensions, which remove all versions of a key at once.
 const ALL_VERSIONS: &str = "ExpiredObjectAllVersions";
 const MARKED_KEYS: &str = "DelMarkerExpiration";
 
-impl BucketPlan {
+impl BucketImport {
     pub(super) fn add_lifecycle(&mut self, mut document: Element) {
         let mut kept = Vec::new();
         for mut rule in document.take_all("Rule") {
@@ -129,13 +129,13 @@ mod tests {
     use super::super::element;
     use super::*;
 
-    fn lifecycle(actions: &[&str]) -> BucketPlan {
+    fn lifecycle(actions: &[&str]) -> BucketImport {
         let rule = |(index, actions)| {
             format!(
                 "<Rule><ID>{index}</ID><Status>Enabled</Status><Filter><Prefix>logs/</Prefix></Filter>{actions}</Rule>"
             )
         };
-        let mut plan = BucketPlan::default();
+        let mut plan = BucketImport::default();
         plan.add_lifecycle(element(
             LIFECYCLE.root,
             &String::from_iter(actions.iter().enumerate().map(rule)),
@@ -173,7 +173,7 @@ mod tests {
         let rule = "<QueueConfiguration><Id></Id><Event>s3:ObjectCreated:*</Event><Event>s3:ObjectAccessed:*</Event>\
                     <Queue>arn:minio:sqs::HOOK:webhook</Queue></QueueConfiguration>";
         let plan_with = |webhook: &str, rules: &str| {
-            let mut plan = BucketPlan::default();
+            let mut plan = BucketImport::default();
             plan.add_notifications(element(NOTIFICATION.root, rules), &[webhook.to_owned()].into());
             plan
         };

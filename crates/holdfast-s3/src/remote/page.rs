@@ -1,12 +1,10 @@
-//! Reads the answers of other S3 stores, for imports. Unlike the parsers of requests, these ignore elements that they
-//! do not know, because every store adds its own.
+//! One page of another store's listing.
 
 use crate::encoding::headers::{boolean, number};
 use crate::encoding::time::parse_iso_date_ms;
 use crate::encoding::url::decode;
 use crate::encoding::xml::{self, Element, malformed};
 use crate::error::S3Result;
-use crate::model::tags::Tags;
 
 /// An object, a version or a delete marker in a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,7 +41,7 @@ impl RemotePage {
         Self::read(&xml::parse(document, "ListVersionsResult")?)
     }
 
-    fn read(root: &Element) -> S3Result<Self> {
+    pub fn read(root: &Element) -> S3Result<Self> {
         // A store that ignores `encoding-type` says so by leaving this element out.
         let is_encoded = text(root, "EncodingType") == Some("url");
         let key = |text: &str| match is_encoded {
@@ -87,36 +85,8 @@ impl RemotePage {
     }
 }
 
-/// The code and the message of an error document.
-#[must_use]
-pub fn error_of(document: &[u8]) -> Option<(String, String)> {
-    let root = xml::parse(document, "Error").ok()?;
-    let message = text(&root, "Message").unwrap_or_default();
-    Some((text(&root, "Code")?.to_owned(), message.to_owned()))
-}
-
-/// The answer to `GetObjectTagging`. Its tags are not held to the rules for new ones.
-pub fn tags_of(document: &[u8]) -> S3Result<Tags> {
-    let root = xml::parse(document, "Tagging")?;
-    let tags = root.children.iter().flat_map(|set| &set.children);
-    let pair = |tag| Some((text(tag, "Key")?.into(), text(tag, "Value").unwrap_or_default().into()));
-    Ok(Tags(tags.filter_map(pair).collect()))
-}
-
-/// The answer to `GetBucketVersioning`: whether it is enabled, or `None` if it never was.
-pub fn versioning_of(document: &[u8]) -> S3Result<Option<bool>> {
-    let root = xml::parse(document, "VersioningConfiguration")?;
-    Ok(text(&root, "Status").map(|status| status == "Enabled"))
-}
-
-/// The answer to `GetObjectLockConfiguration`: whether the bucket has object lock.
-pub fn has_object_lock(document: &[u8]) -> S3Result<bool> {
-    let root = xml::parse(document, "ObjectLockConfiguration")?;
-    Ok(text(&root, "ObjectLockEnabled") == Some("Enabled"))
-}
-
 /// The text of a child, unless it is empty.
-fn text<'a>(parent: &'a Element, name: &str) -> Option<&'a str> {
+pub(super) fn text<'a>(parent: &'a Element, name: &str) -> Option<&'a str> {
     let child = parent.children.iter().find(|child| child.name == name)?;
     Some(child.text.as_str()).filter(|text| !text.is_empty())
 }

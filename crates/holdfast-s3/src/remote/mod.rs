@@ -1,0 +1,41 @@
+//! Reads the answers of other S3 stores, for imports. Unlike the parsers of requests, these ignore elements that they
+//! do not know, because every store adds its own.
+
+mod page;
+mod walk;
+
+pub use page::{RemoteEntry, RemotePage};
+pub use walk::{PagingError, RemoteWalk, WholeKeys};
+
+use crate::encoding::xml;
+use crate::error::S3Result;
+use crate::model::tags::Tags;
+use page::text;
+
+/// The code and the message of an error document.
+#[must_use]
+pub fn error_of(document: &[u8]) -> Option<(String, String)> {
+    let root = xml::parse(document, "Error").ok()?;
+    let message = text(&root, "Message").unwrap_or_default();
+    Some((text(&root, "Code")?.to_owned(), message.to_owned()))
+}
+
+/// The answer to `GetObjectTagging`. Its tags are not held to the rules for new ones.
+pub fn tags_of(document: &[u8]) -> S3Result<Tags> {
+    let root = xml::parse(document, "Tagging")?;
+    let tags = root.children.iter().flat_map(|set| &set.children);
+    let pair = |tag| Some((text(tag, "Key")?.into(), text(tag, "Value").unwrap_or_default().into()));
+    Ok(Tags(tags.filter_map(pair).collect()))
+}
+
+/// The answer to `GetBucketVersioning`: whether it is enabled, or `None` if it never was.
+pub fn versioning_of(document: &[u8]) -> S3Result<Option<bool>> {
+    let root = xml::parse(document, "VersioningConfiguration")?;
+    Ok(text(&root, "Status").map(|status| status == "Enabled"))
+}
+
+/// The answer to `GetObjectLockConfiguration`: whether the bucket has object lock.
+pub fn has_object_lock(document: &[u8]) -> S3Result<bool> {
+    let root = xml::parse(document, "ObjectLockConfiguration")?;
+    Ok(text(&root, "ObjectLockEnabled") == Some("Enabled"))
+}
