@@ -9,7 +9,9 @@ use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::format::encoded::EncodedRecord;
-use holdfast_core::wire::request::{Get, List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo, WantedBodies};
+use holdfast_core::wire::request::{
+    Get, GetOutcome, List, ListOutcome, Listed, PageEntry, ReadFault, UploadInfo, WantedBodies,
+};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::versions::VersionName;
@@ -176,16 +178,32 @@ pub async fn page_of_versions(
     bucket: &Bucket,
     query: VersionQuery<'_>,
 ) -> Result<VersionPage, ReadFault> {
-    versions_listed_by(client, bucket, query, |list| client.list(list)).await
+    let current = |key| {
+        client.get(Get {
+            settings: bucket.settings,
+            key: ObjectKey {
+                bucket: bucket.settings.id,
+                key,
+            },
+            version: None,
+            r: None,
+            bodies: WantedBodies::None,
+        })
+    };
+    versions_listed_by(bucket, query, |list| client.list(list), current).await
 }
 
-/// Like [`page_of_versions`], with `send` in place of the cluster's own listing.
-pub(crate) async fn versions_listed_by<E: From<ReadFault>, F: Future<Output = Result<ListOutcome, E>>>(
-    client: &ClusterClient,
+/// Like [`page_of_versions`]. `send` lists a page, and `current` reads the current version of a key.
+pub(crate) async fn versions_listed_by<E, L, G>(
     bucket: &Bucket,
     query: VersionQuery<'_>,
-    send: impl FnOnce(List) -> F,
-) -> Result<VersionPage, E> {
+    send: impl FnOnce(List) -> L,
+    current: impl FnOnce(String) -> G,
+) -> Result<VersionPage, E>
+where
+    L: Future<Output = Result<ListOutcome, E>>,
+    G: Future<Output = Result<GetOutcome, E>>,
+{
     if query.count_max == 0 {
         return Ok(VersionPage::default());
     }
@@ -216,17 +234,8 @@ pub(crate) async fn versions_listed_by<E: From<ReadFault>, F: Future<Output = Re
         Some(PageEntry::Object { key, record }) if below.is_some_and(|rank| rank != TOP_RANK) && *key == after.key => {
             // The client may have removed all versions of the earlier pages, so we check whether this one is now
             // current.
-            let get = Get {
-                settings: bucket.settings,
-                key: ObjectKey {
-                    bucket: bucket.settings.id,
-                    key: key.clone(),
-                },
-                version: None,
-                r: None,
-                bodies: WantedBodies::None,
-            };
-            (client.get(get).await?.record.version() != record.version()).then_some(after.key)
+            let current = current(key.clone()).await?.record.rank();
+            (current.map(|rank| rank.version) != Some(record.version())).then_some(after.key)
         }
         _ => None,
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::node::HandoverStage;
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::cluster::CreateBucket;
@@ -17,7 +17,7 @@ use crate::buckets::ownership::create_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::copy::Inspected;
-use crate::imports::source::{ImportError, set_has_versions, versioning_at};
+use crate::imports::source::{ImportError, require_rights, set_has_versions, versioning_at};
 use crate::imports::state::{ImportOrders, ImportProgress, Verdict, forget_import};
 use crate::records::RecordRef;
 use crate::remotes::{self, BucketSource};
@@ -74,6 +74,9 @@ pub async fn start(
         ));
     }
     let versioning = versioning_at(backend, source).await.map_err(source_failed)?;
+    require_rights(backend, source, versioning == Versioning::Locked)
+        .await
+        .map_err(source_failed)?;
     backend
         .client
         .create_bucket(IMPORT_BUCKET, CreateBucket::default())
@@ -154,7 +157,10 @@ pub async fn copy_keys(backend: &Backend, name: &str, keys: Vec<String>) -> Requ
     }
     let bucket = &importing(backend, name).await?;
     let copies = stream::iter(keys).map(|key| async move {
-        let problem = match RecordRef::new(backend, bucket, &key).copy_now(Inspected::None, 0).await {
+        let problem = match RecordRef::new(backend, bucket, &key)
+            .copy_now(Inspected::None, false)
+            .await
+        {
             Ok(outcome) if outcome.found == 0 => Some("the source has no such key".to_owned()),
             Ok(outcome) => outcome.problem,
             Err(error) => Some(error.to_string()),

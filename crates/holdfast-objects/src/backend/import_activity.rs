@@ -7,8 +7,14 @@ use holdfast_core::types::ids::BucketId;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
-/// Bodies of more than a MiB that all imports read at once.
-const LARGE_BODIES_MAX: usize = 8;
+/// A pass holds some pages of listings. Further buckets wait until one ends.
+const PASSES_MAX: usize = 16;
+/// Keys that all passes copy at once.
+const PASS_COPIES_MAX: usize = 64;
+/// Bodies of more than a MiB that all passes read at once.
+const PASS_BODIES_MAX: usize = 8;
+/// The same for the copies that clients cause, which must not wait behind those of passes.
+const CLIENT_BODIES_MAX: usize = 4;
 /// Copies that clients have caused. Half of them are reserved for requests that wait for their copy.
 const CLIENT_COPIES_MAX: usize = 128;
 
@@ -30,7 +36,10 @@ pub struct RunningImport {
 /// `B` is the backend, which a copy must keep alive after its request has ended.
 pub struct ImportActivity<B> {
     backend: OnceLock<Weak<B>>,
-    pub(crate) large_bodies: Semaphore,
+    pub(crate) passes: Arc<Semaphore>,
+    pub(crate) pass_copies: Semaphore,
+    pub(crate) pass_bodies: Semaphore,
+    pub(crate) client_bodies: Semaphore,
     client_copies: Arc<Semaphore>,
     keys: Mutex<HashMap<(BucketId, String), KeyTurn>>,
     pub(crate) running: Mutex<BTreeMap<String, RunningImport>>,
@@ -47,7 +56,10 @@ impl<B> Default for ImportActivity<B> {
     fn default() -> Self {
         Self {
             backend: OnceLock::new(),
-            large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+            passes: Arc::new(Semaphore::new(PASSES_MAX)),
+            pass_copies: Semaphore::new(PASS_COPIES_MAX),
+            pass_bodies: Semaphore::new(PASS_BODIES_MAX),
+            client_bodies: Semaphore::new(CLIENT_BODIES_MAX),
             client_copies: Arc::new(Semaphore::new(CLIENT_COPIES_MAX)),
             keys: Mutex::default(),
             running: Mutex::default(),

@@ -22,7 +22,7 @@ use holdfast_s3::model::encryption::{Encryption, KMS_KEY_DEFAULT};
 use holdfast_s3::model::multipart::etag_of_parts;
 use http::header::CONTENT_RANGE;
 use reqwest::Response;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::part_notes::{PartNotes, StoredPart};
 use super::source::{ImportError, ImportResult, Source};
@@ -51,6 +51,7 @@ pub(super) struct BodyCopy<'a> {
     pub(super) target: RecordRef<'a>,
     /// Counts the bytes as they arrive.
     pub(super) bytes_read: &'a AtomicU64,
+    pub(super) large_bodies: &'a Semaphore,
 }
 
 impl BodyCopy<'_> {
@@ -59,7 +60,12 @@ impl BodyCopy<'_> {
         let is_listed = |object: &SourceObject| object.version.summary.etag == listed.summary.etag;
         if listed.summary.etag.contains('-') {
             return match self.source.head(self.target.key, Some(&listed.id)).await? {
-                Some(object) if is_listed(&object) => Box::pin(self.fetch_parts(object)).await.map(Some),
+                Some(mut object) if is_listed(&object) => {
+                    if object.tags.0.is_empty() {
+                        object.tags = self.source.tags(self.target.key, &listed.id).await?;
+                    }
+                    Box::pin(self.fetch_parts(object)).await.map(Some)
+                }
                 _ => Ok(None),
             };
         }
@@ -276,9 +282,8 @@ impl BodyCopy<'_> {
     }
 
     async fn turn(&self, size: u64) -> Option<SemaphorePermit<'_>> {
-        let turns = &self.target.backend.imports.large_bodies;
         if size > SMALL_BYTES_MAX {
-            turns.acquire().await.ok()
+            self.large_bodies.acquire().await.ok()
         } else {
             None
         }

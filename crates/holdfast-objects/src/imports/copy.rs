@@ -21,6 +21,7 @@ use holdfast_core::wire::request::{PutValue, WantedBodies, WriteError, WriteFaul
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::object_headers::sort_and_check;
 use holdfast_s3::model::tags::Tags;
+use tokio::sync::Semaphore;
 
 use super::body::{BodyCopy, FetchedObject};
 use super::source::{ImportError, ImportResult, Source};
@@ -67,6 +68,8 @@ pub(crate) struct KeyCopy<'a> {
     /// How many versions may still be removed.
     pub(crate) deletion_budget: &'a AtomicU64,
     pub(crate) bytes_read: &'a AtomicU64,
+    /// The turns that long bodies take.
+    pub(crate) large_bodies: &'a Semaphore,
 }
 
 /// Whether a listing alone shows that a copy has nothing to do.
@@ -162,6 +165,17 @@ impl KeyCopy<'_> {
             };
             outcome.problem = Some(format!("the source's version {} {why}", theirs[index].id));
         }
+        let current = held.iter().max_by_key(|own| own.dot);
+        let shows_copy = current.is_some_and(|own| own.dot.is_imported() && !own.summary.is_marker);
+        if shows_copy
+            && theirs.is_empty()
+            && outcome.unlisted > 0
+            && self.source.has_versions
+            && self.source.is_absent(self.target.key, None).await?
+        {
+            outcome.problem =
+                Some("the source hides it behind a delete marker that it does not list; delete it here".into());
+        }
         errors.0.map_or(Ok(()), Err)
     }
 
@@ -238,9 +252,12 @@ impl KeyCopy<'_> {
         }
         let id = id_at_source(version, &sibling.content);
         let theirs = self.source.head(self.target.key, Some(&id)).await?;
-        let Some(theirs) = theirs.filter(|theirs| theirs.version.summary.etag == own.summary.etag) else {
+        let Some(mut theirs) = theirs.filter(|theirs| theirs.version.summary.etag == own.summary.etag) else {
             return Ok(());
         };
+        if theirs.tags.0.is_empty() && Attributes::of(sibling).has::<Tags>() {
+            theirs.tags = self.source.tags(self.target.key, &id).await?;
+        }
         own.is_outdated = !theirs.has_metadata_of(&sibling.content);
         self.report_lost_lock(&theirs, outcome);
         for change in amendments(&theirs, &sibling.content, self.can_lock(version)) {
@@ -298,15 +315,7 @@ impl KeyCopy<'_> {
     }
 
     async fn fetch(self, theirs: &SourceVersion, outcome: &mut CopyOutcome) -> ImportResult<ImportedValue> {
-        let (
-            summary,
-            Self {
-                source,
-                target,
-                bytes_read,
-                ..
-            },
-        ) = (&theirs.summary, self);
+        let summary = &theirs.summary;
         if summary.is_marker {
             let headers = sort_and_check(theirs.id_header()).map_err(unsupported)?;
             return Ok(ImportedValue::Marker { headers });
@@ -317,9 +326,10 @@ impl KeyCopy<'_> {
             )));
         }
         let copy = BodyCopy {
-            source,
-            target,
-            bytes_read,
+            source: self.source,
+            target: self.target,
+            bytes_read: self.bytes_read,
+            large_bodies: self.large_bodies,
         };
         let fetched = copy.fetch(theirs).await?;
         let Some(FetchedObject { object, body, key }) =

@@ -24,7 +24,7 @@ use tracing::warn;
 use super::copy::{CopyOutcome, Inspected, KeyCopy, is_copied};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::SourceVersion;
-use super::state::{Amount, ImportOrders, ImportProgress};
+use super::state::{Amount, ImportOrders, ImportProgress, Verdict};
 use crate::backend::Backend;
 use crate::error::OperationError;
 use crate::listing::{VersionPosition, VersionQuery, page_of_versions};
@@ -43,6 +43,7 @@ pub(crate) struct PassContext {
     pub(crate) backend: Arc<Backend>,
     /// The bucket as it was when the pass began (rule M4).
     pub(crate) bucket: Bucket,
+    orders: ImportOrders,
     inspected: Inspected,
     deletion_budget: AtomicU64,
     pub(crate) bytes_read: AtomicU64,
@@ -84,7 +85,15 @@ pub(crate) struct Pass {
 
 impl Pass {
     /// Begins at the position of `progress`. A verification asks all homes, and compares every version (rule M4).
-    pub(crate) fn start(backend: &Arc<Backend>, bucket: &Bucket, progress: &ImportProgress, verifies: bool) -> Self {
+    pub(crate) fn start(
+        backend: &Arc<Backend>,
+        bucket: &Bucket,
+        orders: &ImportOrders,
+        progress: &ImportProgress,
+    ) -> Self {
+        let verifies = progress.is_verifying(orders);
+        // A verified bucket may wait for hours until others are verified, and a lock may be set meanwhile.
+        let inspects = verifies || progress.verdict == Some(Verdict::Equal);
         let mut bucket = bucket.clone();
         if verifies {
             (bucket.settings.r, bucket.settings.sloppy) = (bucket.settings.n, false);
@@ -92,7 +101,8 @@ impl Pass {
         let context = Arc::new(PassContext {
             backend: Arc::clone(backend),
             bucket,
-            inspected: if verifies { Inspected::All } else { Inspected::None },
+            orders: orders.clone(),
+            inspected: if inspects { Inspected::All } else { Inspected::None },
             deletion_budget: AtomicU64::new(progress.deletion_budget),
             bytes_read: AtomicU64::new(0),
             is_unsorted: AtomicBool::new(progress.is_unsorted),
@@ -119,17 +129,12 @@ impl Pass {
     }
 
     /// Works until the deadline, and adds the results to `progress`. Returns whether the pass has ended.
-    pub(crate) async fn run_until(
-        &mut self,
-        deadline: Instant,
-        progress: &mut ImportProgress,
-        orders: &ImportOrders,
-    ) -> ImportResult<bool> {
+    pub(crate) async fn run_until(&mut self, deadline: Instant, progress: &mut ImportProgress) -> ImportResult<bool> {
         let panicked = || ImportError::from(ReadFault::Damaged);
         let is_over = loop {
             while let Some(result) = self.results.remove(&self.keys_counted) {
                 self.keys_counted += 1;
-                self.count(result, progress, orders);
+                self.count(result, progress);
             }
             if self.is_listed && self.copies.is_empty() {
                 break true;
@@ -177,13 +182,15 @@ impl Pass {
         }
     }
 
-    fn count(&mut self, result: KeyResult, progress: &mut ImportProgress, orders: &ImportOrders) {
+    fn count(&mut self, result: KeyResult, progress: &mut ImportProgress) {
         let KeyResult {
             key,
             listed,
             held,
             outcome,
         } = result;
+        // Every pass finds the same keys again, so only the first one and verifications log them.
+        let is_logged = progress.passes == 0 || progress.is_verifying(&self.context.orders);
         let (found, bucket) = (&mut progress.running, self.context.bucket.name.as_str());
         self.bytes_counted += outcome.copied.bytes;
         progress.copied += outcome.copied;
@@ -194,10 +201,8 @@ impl Pass {
         found.unlisted += outcome.unlisted + if is_unlisted { outcome.found } else { 0 };
         found.changes += outcome.changes;
         found.deferred_deletions += outcome.deferred_deletions;
-        // Every pass finds the same keys again, so only the first one and verifications log them.
-        let is_logged = progress.passes == 0 || self.context.inspected == Inspected::All;
         match outcome.problem {
-            Some(_) if orders.leaves_out(&key) => found.left_out += 1,
+            Some(_) if self.context.orders.leaves_out(&key) => found.left_out += 1,
             Some(problem) => {
                 if is_logged {
                     warn!(bucket, object = key, problem, "an import cannot copy a key as it is");
@@ -306,7 +311,7 @@ impl PassContext {
         loop {
             match self.source().await {
                 Ok(source) => return RemoteWalk::after(after, source.has_versions),
-                Err(error) => self.back_off(&error, &mut attempt).await,
+                Err(error) => self.back_off(error.to_string(), &mut attempt).await,
             }
         }
     }
@@ -319,7 +324,7 @@ impl PassContext {
                     self.failure.lock().take_if(|_| attempt > 0);
                     return page.keys;
                 }
-                Err(error) => self.back_off(&error, &mut attempt).await,
+                Err(error) => self.back_off(error.to_string(), &mut attempt).await,
             }
         }
     }
@@ -338,7 +343,7 @@ impl PassContext {
             let page = match page_of_versions(&self.backend.client, &self.bucket, query).await {
                 Ok(page) => page,
                 Err(fault) => {
-                    self.back_off(&fault.into(), &mut attempt).await;
+                    self.back_off(ImportError::from(fault).to_string(), &mut attempt).await;
                     continue;
                 }
             };
@@ -374,6 +379,7 @@ impl PassContext {
                 return outcome;
             };
             own_failures += match &error {
+                _ if self.orders.leaves_out(&listed.key) => ATTEMPTS_MAX,
                 ImportError::Unsupported(_) | ImportError::Cluster(OperationError::Invalid(_)) => ATTEMPTS_MAX,
                 ImportError::Cluster(_) | ImportError::NoSource => 0,
                 _ if outcome.copied != copied_before => 0,
@@ -386,17 +392,20 @@ impl PassContext {
                 outcome.problem = Some(error.to_string());
                 return outcome;
             }
-            self.back_off(&error, &mut attempt).await;
+            self.back_off(format!("{error} (at the key {:.100})", listed.key), &mut attempt)
+                .await;
         }
     }
 
     async fn copy_once(&self, listed: &ListedKey, is_first: bool, outcome: &mut CopyOutcome) -> ImportResult<()> {
+        let _turn = self.backend.imports.pass_copies.acquire().await;
         let copy = KeyCopy {
             source: self.source().await?,
             target: RecordRef::new(&self.backend, &self.bucket, &listed.key),
             inspected: self.inspected,
             deletion_budget: &self.deletion_budget,
             bytes_read: &self.bytes_read,
+            large_bodies: &self.backend.imports.pass_bodies,
         };
         if is_first {
             return copy
@@ -415,11 +424,11 @@ impl PassContext {
     }
 
     /// Reports the failure and waits. The jitter keeps the copies from returning to a throttling source all at once.
-    async fn back_off(&self, error: &ImportError, attempt: &mut u32) {
+    async fn back_off(&self, why: String, attempt: &mut u32) {
         {
             let mut failure = self.failure.lock();
             let since = failure.as_ref().map_or_else(Instant::now, |(_, since)| *since);
-            *failure = Some((error.to_string(), since));
+            *failure = Some((why, since));
         }
         let longest = BACKOFF_FIRST.saturating_mul(1 << (*attempt).min(10)).min(BACKOFF_MAX);
         *attempt = attempt.saturating_add(1);

@@ -7,7 +7,7 @@
 //! **Weak**: a body that is streamed from the source is not checked, and a missing key does not name its delete marker.
 
 use std::ops::Range;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
 use holdfast_s3::encoding::headers::value;
 use holdfast_s3::error::ErrorCode::SlowDown;
+use holdfast_s3::model::encryption::{Encryption, SSE_HEADER};
 use holdfast_s3::model::object_headers;
 use http::header::CONTENT_RANGE;
 use tokio::task::JoinHandle;
@@ -33,6 +34,7 @@ use super::body::offset_and_size;
 use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceVersion, id_at_source};
+use super::state::{HELD_DELETIONS_MIN, ImportProgress};
 use crate::attributes::StoredHeaders;
 use crate::error::{BackendResult, OperationError};
 use crate::records::RecordRef;
@@ -135,7 +137,7 @@ impl RecordRef<'_> {
         let id = match (self.version, own.visible()) {
             (None, _) => None,
             (Some(version), Some(sibling)) => Some(id_at_source(version, &sibling.content)),
-            // The id here is a hash, so only a listing can tell the source's.
+            // Only a listing tells a marker's date, and the source's id if the request does not name it.
             (Some(version), None) => {
                 let mut listed = source.list_key(self.key).await?.into_iter();
                 match listed.find(|theirs| theirs.summary.version == version) {
@@ -144,12 +146,21 @@ impl RecordRef<'_> {
                         return Ok(Some(record_at_source(&marker, tick, marker.id_header(), None)));
                     }
                     Some(theirs) => Some(theirs.id),
-                    None => return Ok(Some(Record::new())),
+                    // The listing may hide the key.
+                    None => match self.name.filter(|_| source.has_versions || version.is_null()) {
+                        Some(name) => Some(name.to_string()),
+                        None => return Ok(Some(Record::new())),
+                    },
                 }
             }
         };
-        let Some(theirs) = source.head_exact(self.key, id.as_deref()).await? else {
-            return Ok(own.visible().map(|_| Record::new()));
+        let theirs = match source.head_exact(self.key, id.as_deref()).await {
+            // The source refuses an id of a form that it never gives out.
+            Err(ImportError::Refused { code, .. }) if id.is_some() && code == "InvalidArgument" => None,
+            theirs => theirs?,
+        };
+        let Some(theirs) = theirs else {
+            return Ok((self.version.is_some() || own.visible().is_some()).then(Record::new));
         };
         let summary = &theirs.version.summary;
         let is_same = HeldVersion::of(&EncodedRecord::of(own)).is_some_and(|held| held.summary.is_same(summary));
@@ -161,10 +172,14 @@ impl RecordRef<'_> {
             return Ok(None);
         }
         if !self.backend.imports.is_copying(self.bucket.settings.id, self.key) {
-            // A read removes nothing, or clients would erase the copies of a source whose disk is not mounted.
-            drop(self.spawn_copy(Inspected::One(summary.version), 0));
+            drop(self.spawn_copy(Inspected::One(summary.version), false));
         }
         let mut headers = theirs.stored_headers(can_lock)?;
+        // By this header, clients know that the ETag need not be the body's MD5.
+        let shown = theirs.encryption.iter().flat_map(Encryption::shown_headers);
+        for (name, value) in shown.filter(|(name, _)| name == SSE_HEADER) {
+            object_headers::set(&mut headers, &name, value);
+        }
         for header in AmendedHeader::ALL {
             if let Some(own) = same.filter(|own| own.content.is_amended_by_client(header)) {
                 headers.retain(|(name, _)| name != header.name());
@@ -202,33 +217,49 @@ impl RecordRef<'_> {
 
     /// The copy goes on if the wait ends first, so a retry of the request finds it done.
     async fn copy_and_wait(self, inspected: Inspected) -> BackendResult<CopyOutcome> {
-        let copy = self.spawn_copy(inspected, u64::MAX).ok_or_else(being_copied)?;
+        let copy = self.spawn_copy(inspected, true).ok_or_else(being_copied)?;
         let ended = timeout(WAIT_MAX, copy).await.ok().and_then(Result::ok);
         Ok(ended.ok_or_else(being_copied)??)
     }
 
     /// `None`: too many copies for clients are under way. A pass will reach the key.
-    fn spawn_copy(self, inspected: Inspected, deletion_budget: u64) -> Option<JoinHandle<ImportResult<CopyOutcome>>> {
-        let (backend, turn) = self.backend.imports.admit_copy(deletion_budget > 0)?;
+    fn spawn_copy(self, inspected: Inspected, is_awaited: bool) -> Option<JoinHandle<ImportResult<CopyOutcome>>> {
+        let (backend, turn) = self.backend.imports.admit_copy(is_awaited)?;
         let (bucket, key) = (self.bucket.clone(), self.key.to_owned());
         Some(tokio::spawn(async move {
             let _turn = turn;
             let target = RecordRef::new(&backend, &bucket, &key);
-            target.copy_now(inspected, deletion_budget).await
+            target.copy_now(inspected, is_awaited).await
         }))
     }
 
-    /// Copies the key once, outside of any pass.
-    pub(crate) async fn copy_now(self, inspected: Inspected, deletion_budget: u64) -> ImportResult<CopyOutcome> {
+    /// Copies the key once, outside of any pass. It removes versions only for a request that depends on that.
+    pub(crate) async fn copy_now(self, inspected: Inspected, may_remove: bool) -> ImportResult<CopyOutcome> {
         let _turn = self.backend.imports.lock_key(self.bucket.settings.id, self.key).await;
         let copy = KeyCopy {
             source: Source::of(self.backend, self.bucket).await?,
             target: self,
             inspected,
-            deletion_budget: &AtomicU64::new(deletion_budget),
+            deletion_budget: &AtomicU64::new(0),
             bytes_read: &AtomicU64::new(0),
+            large_bodies: &self.backend.imports.client_bodies,
         };
         let mut outcome = CopyOutcome::default();
+        copy.run(None, None, &mut outcome).await?;
+        if !may_remove || outcome.deferred_deletions == 0 {
+            return Ok(outcome);
+        }
+        // Clients must not erase the copies of a source whose disk is not mounted, key by key (rule M7).
+        let progress = ImportProgress::read(self.backend, self.bucket.settings.id).await?;
+        if progress.deletions_held > 0
+            || progress.copied.versions >= HELD_DELETIONS_MIN && copy.source.is_empty().await?
+        {
+            return Err(ImportError::BadAnswer(
+                "has lost half of its objects or more, this one too".into(),
+            ));
+        }
+        copy.deletion_budget
+            .store(outcome.deferred_deletions, Ordering::Relaxed);
         copy.run(None, None, &mut outcome).await?;
         Ok(outcome)
     }

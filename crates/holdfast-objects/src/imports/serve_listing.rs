@@ -5,6 +5,7 @@
 //! **Weak**: a folder is shown if either side lists it, even after clients have emptied it.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::import::{CopyStep, HeldVersion, VersionFacts, plan_copy};
@@ -24,6 +25,8 @@ use crate::error::BackendResult;
 use crate::records::RecordRef;
 
 const KEYS_AT_ONCE: usize = 32;
+/// How long a listing looks for a page that is not empty.
+const EMPTY_PAGES_FOR: Duration = Duration::from_secs(10);
 
 /// What the two listings show of a key or a common prefix.
 #[derive(Default)]
@@ -42,13 +45,19 @@ pub(crate) async fn list_for_client(backend: &Backend, bucket: &Bucket, mut list
     }
     // The box keeps this rarely used future from enlarging the future of every listing.
     Box::pin(async {
-        let page = merged_page(backend, bucket, &list).await?;
-        if !page.entries.is_empty() || page.next.as_ref() != Some(&list.after) {
-            return Ok(page);
+        let begun = Instant::now();
+        loop {
+            let page = merged_page(backend, bucket, &list).await?;
+            // Clients may have deleted all keys of a page, and some programs take an empty page for the end.
+            let is_due = |next: &String| *next == list.after || begun.elapsed() < EMPTY_PAGES_FOR;
+            let Some(next) = page.next.clone().filter(|next| page.entries.is_empty() && is_due(next)) else {
+                return Ok(page);
+            };
+            list.after = next;
+            if let Listed::Versions { below } = &mut list.what {
+                *below = None;
+            }
         }
-        // The key in which the page began has no further versions, and the client must not be sent back to it.
-        list.what = Listed::Versions { below: None };
-        merged_page(backend, bucket, &list).await
     })
     .await
 }

@@ -83,7 +83,7 @@ impl ImportError {
             if *status == StatusCode::TOO_MANY_REQUESTS || code == "SlowDown")
     }
 
-    fn is_not_implemented(&self) -> bool {
+    pub(super) fn is_not_implemented(&self) -> bool {
         matches!(
             self.status(),
             Some(StatusCode::NOT_IMPLEMENTED | StatusCode::METHOD_NOT_ALLOWED)
@@ -194,6 +194,39 @@ pub(crate) async fn versioning_at(backend: &Backend, source: &BucketSource) -> I
     } else {
         Versioning::Enabled
     })
+}
+
+/// Refuses a key that may not read tags or locks. A store then leaves their headers out, and every version would seem to
+/// have none. The key that is asked for need not exist.
+pub(crate) async fn require_rights(backend: &Backend, source: &BucketSource, has_lock: bool) -> ImportResult<()> {
+    let needed = [
+        ("tagging", "GetObjectTagging"),
+        ("retention", "GetObjectRetention"),
+        ("legal-hold", "GetObjectLegalHold"),
+    ];
+    for (subresource, action) in needed.into_iter().take(if has_lock { needed.len() } else { 1 }) {
+        let call = SourceCall {
+            key: Some("holdfast-import-probe"),
+            ..bucket_call(vec![(subresource, String::new())])
+        };
+        match send(remotes::remote_request(backend, source, &call).await?)
+            .await
+            .map_err(|error| (error.status(), error))
+        {
+            Err((Some(StatusCode::FORBIDDEN), _)) => {
+                return Err(ImportError::Unsupported(format!(
+                    "the remote's key lacks the right s3:{action}"
+                )));
+            }
+            Err((status, error))
+                if !(status.is_some_and(|status| status.is_client_error()) || error.is_not_implemented()) =>
+            {
+                return Err(error);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) const fn bucket_call(query: Vec<(&'static str, String)>) -> SourceCall<'static> {

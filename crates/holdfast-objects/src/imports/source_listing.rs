@@ -70,6 +70,12 @@ impl Source<'_> {
         self.head(key, version_id).await
     }
 
+    pub(super) async fn is_empty(self) -> ImportResult<bool> {
+        let mut walk = RemoteWalk::after("", self.has_versions);
+        walk.page_entries = 1;
+        Ok(self.next_page(&mut walk).await?.keys.is_empty() && walk.is_over)
+    }
+
     /// Whether the source answers at all, so that a failure must be that of one object.
     pub(super) async fn is_up(self) -> bool {
         let mut walk = RemoteWalk::after("", false);

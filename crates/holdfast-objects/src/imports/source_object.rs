@@ -142,10 +142,21 @@ impl Source<'_> {
     /// A get that fails if the object has been replaced since it was described.
     pub(super) fn same_object_call<'k>(self, key: &'k str, version_id: &str, etag: &str) -> SourceCall<'k> {
         let mut call = self.object_call(Method::GET, key, Some(version_id));
-        if !etag.is_empty() {
+        // Only the null version can be replaced. SeaweedFS would compare the ETag of the current version.
+        if !etag.is_empty() && version_id == "null" {
             call.headers.push(("if-match", format!("\"{etag}\"")));
         }
         call
+    }
+
+    /// Not every store counts the tags in its answer to a HEAD, so their absence there proves nothing.
+    pub(super) async fn tags(self, key: &str, version_id: &str) -> ImportResult<Tags> {
+        let mut call = self.object_call(Method::GET, key, Some(version_id));
+        call.query.push(("tagging", String::new()));
+        match self.send(&call).await {
+            Err(error) if error.is_not_implemented() => Ok(Tags::default()),
+            answer => parsed(answer?, remote::tags_of).await,
+        }
     }
 
     fn checksum_call<'k>(self, method: Method, key: &'k str, version_id: Option<&str>) -> SourceCall<'k> {
@@ -157,6 +168,15 @@ impl Source<'_> {
     async fn describe(self, key: &str, asked_id: Option<&str>, answer: &HeaderMap) -> ImportResult<SourceObject> {
         let lacks = |name| ImportError::BadAnswer(format!("describes an object without {name}"));
         let told_id = value(answer, "x-amz-version-id").filter(|id| self.has_versions && !id.is_empty());
+        // MinIO also takes its ids without their hyphens, and policies must judge the one spelling of each (rule M5).
+        if asked_id
+            .zip(told_id.as_deref())
+            .is_some_and(|(asked, told)| asked != told)
+        {
+            return Err(ImportError::BadAnswer(
+                "answers with another version than was asked for".into(),
+            ));
+        }
         let id = asked_id.or(told_id.as_deref()).unwrap_or("null").to_owned();
         let date_s = value(answer, LAST_MODIFIED).and_then(|date| parse_http_date(&date));
         let size = value(answer, CONTENT_LENGTH).and_then(|length| number(&length));
@@ -169,9 +189,7 @@ impl Source<'_> {
         };
         let mut tags = Tags::default();
         if value(answer, "x-amz-tagging-count").is_some_and(|count| count != "0") {
-            let mut call = self.object_call(Method::GET, key, Some(&id));
-            call.query.push(("tagging", String::new()));
-            tags = parsed(self.send(&call).await?, remote::tags_of).await?;
+            tags = self.tags(key, &id).await?;
         }
         let checksum = Algorithm::all().find_map(|algorithm| {
             let value = value(answer, algorithm.header())?.into_owned();

@@ -21,6 +21,9 @@ use crate::records::{RecordRef, WriteOptions};
 
 pub(crate) const ORDERS_SETTING: &str = "import-orders";
 
+/// Fewer deletions never wait for an operator, even if they are half of a bucket.
+pub(crate) const HELD_DELETIONS_MIN: u64 = 10;
+
 /// The progress must fit an inline body with four lists of this length, and two keys.
 const LIST_BYTES_MAX: usize = 4_500;
 
@@ -149,7 +152,7 @@ pub struct ImportProgress {
     /// The key up to which the running pass is done. `None`: no pass is running.
     pub(crate) position: Option<String>,
     pub(crate) running: PassFindings,
-    /// What the last whole pass has found, or the one that has verified the bucket.
+    /// What the last whole pass has found.
     pub last: PassFindings,
     /// What the running pass has dealt with, the bodies under way included.
     pub done: Amount,

@@ -8,10 +8,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_core::registry::{Registry, bucket_setting_name};
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::clock::unix_ms;
-use tokio::time::{Instant, sleep};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{info, warn};
 
 use super::runner::Job;
@@ -19,8 +20,10 @@ use super::{await_registry, is_mine};
 use crate::admin::imports::{fence, unsettled};
 use crate::backend::{Backend, RunningImport};
 use crate::imports::pass::Pass;
-use crate::imports::source::{ImportError, ImportResult, Source, set_has_versions, versioning_at};
-use crate::imports::state::{Amount, ImportOrders, ImportProgress, ORDERS_SETTING, PassFindings, Verdict};
+use crate::imports::source::{ImportError, ImportResult, Source, require_rights, set_has_versions, versioning_at};
+use crate::imports::state::{
+    Amount, HELD_DELETIONS_MIN, ImportOrders, ImportProgress, ORDERS_SETTING, PassFindings, Verdict,
+};
 use crate::remotes::source_of;
 use crate::server::conditions::IMPORT_STALLED;
 
@@ -29,12 +32,12 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// Between passes, an import rests three times as long as the last one took, within these bounds.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(3_600);
+/// So many small buckets do not flood the source with listings.
+const REST_FOR_EACH_IMPORT: Duration = Duration::from_millis(250);
 /// A failure that lasts this long is shown in the status of the cluster.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// A verification gives up after this many passes that found changes.
 const UNEQUAL_PASSES_MAX: u32 = 4;
-/// Fewer deletions never wait for an operator, even if they are half of a bucket.
-const HELD_DELETIONS_MIN: u64 = 10;
 /// For the estimate of the time left, a version costs as much as this many bytes.
 const VERSION_COST_BYTES: u64 = 128 << 10;
 
@@ -59,6 +62,8 @@ pub(super) struct ImportRun {
     plan: ImportPlan,
     progress: Option<ImportProgress>,
     pass: Option<RunningPass>,
+    /// Held while a pass runs.
+    turn: Option<OwnedSemaphorePermit>,
     next_pass: Instant,
     failing_since: Option<Instant>,
 }
@@ -116,6 +121,7 @@ impl Job for Imports {
             plan: plan.clone(),
             progress: None,
             pass: None,
+            turn: None,
             next_pass: Instant::now(),
             failing_since: None,
         }
@@ -125,9 +131,17 @@ impl Job for Imports {
         if !self.is_current(&run.plan) {
             return ControlFlow::Break(());
         }
-        if run.pass.is_none() && Instant::now() < run.next_pass {
-            sleep(POLL).await;
-            return ControlFlow::Continue(());
+        if run.pass.is_none() {
+            run.turn = None;
+            let due = async {
+                sleep_until(run.next_pass).await;
+                Arc::clone(&self.0.imports.passes).acquire_owned().await.ok()
+            };
+            // The wait ends now and then, to notice a change of the plan.
+            let Ok(turn) = timeout(SAVE_EVERY, due).await else {
+                return ControlFlow::Continue(());
+            };
+            run.turn = turn;
         }
         let (backend, id) = (&self.0, run.plan.bucket.settings.id);
         let Some(mut progress) = run.progress.take() else {
@@ -211,10 +225,7 @@ impl ImportRun {
             },
         };
         let orders = &self.plan.orders;
-        let is_over = running
-            .pass
-            .run_until(Instant::now() + SAVE_EVERY, progress, orders)
-            .await?;
+        let is_over = running.pass.run_until(Instant::now() + SAVE_EVERY, progress).await?;
         if let Some(epoch) = running.verifies_in
             && let Some(why) = unsettled(backend, Some(epoch))
         {
@@ -236,7 +247,10 @@ impl ImportRun {
                 versions, bytes, "the first pass of an import has ended"
             );
         }
-        let rest = (3 * running.begun.elapsed()).clamp(REST_MIN, REST_MAX);
+        let imports = backend.imports.running.lock().len() as u32;
+        let rest = (3 * running.begun.elapsed())
+            .max(imports * REST_FOR_EACH_IMPORT)
+            .clamp(REST_MIN, REST_MAX);
         self.next_pass = Instant::now() + if is_urgent { Duration::ZERO } else { rest };
         Ok(None)
     }
@@ -272,10 +286,16 @@ impl ImportRun {
                 fence(backend, bucket, ImportState::Running).await?;
                 return Ok(None);
             }
+            if verifies {
+                let source = source_of(&backend.client, bucket.settings.id)
+                    .await?
+                    .ok_or(ImportError::NoSource)?;
+                require_rights(backend, &source, bucket.settings.versioning == Versioning::Locked).await?;
+            }
             (progress.position, progress.running) = (Some(String::new()), PassFindings::default());
         }
         Ok(Some(RunningPass {
-            pass: Pass::start(backend, bucket, progress, verifies),
+            pass: Pass::start(backend, bucket, orders, progress),
             verifies_in: verifies.then(|| backend.server.view().epoch),
             begun: Instant::now(),
             cost_at_start: cost(progress.running.listed),
@@ -368,12 +388,7 @@ fn end_pass(progress: &mut ImportProgress, orders: &ImportOrders, verifies: bool
             progress.unequal_passes += 1;
             progress.verdict = (progress.unequal_passes >= UNEQUAL_PASSES_MAX).then_some(Verdict::StillChanging);
         }
-        // The findings of the verification stay, because this pass has not compared tags and locks.
-        (false, true, Some(Verdict::Equal)) if found.problems.count <= progress.last.problems.count => {
-            progress.last.conflicts = found.conflicts;
-            return false;
-        }
-        (false, _, Some(Verdict::Equal)) => progress.verdict = Some(Verdict::StillChanging),
+        (false, false, Some(Verdict::Equal)) => progress.verdict = Some(Verdict::StillChanging),
         (false, ..) => {}
     }
     // A source that deletes all the time must not be listed without a rest.

@@ -90,8 +90,11 @@ impl ObjectRef<'_> {
         let checksum = stored.filter(|stored| {
             Some(stored.algorithm) == algorithm && ChecksumType::of(&stored.value) == ChecksumType::FullObject
         });
+        // An imported ETag need not be a digest (rule M8).
+        let hides_md5 =
+            source.found.sibling.dot.is_imported() || source.found.key.as_ref().is_some_and(|key| key.hides_digests());
         let declared = DeclaredDigests {
-            md5: from_hex(&content.etag).filter(|_| !source.found.key.as_ref().is_some_and(|key| key.hides_digests())),
+            md5: from_hex(&content.etag).filter(|_| !hides_md5),
             sha256: None,
             algorithm,
             checksum: checksum.map(|stored| stored.value),

@@ -36,7 +36,12 @@ impl Backend {
 
     /// One page of versions for a client.
     pub async fn list_versions(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
-        versions_listed_by(&self.client, bucket, query, |list| list_for_client(self, bucket, list)).await
+        let current = |key: String| async move {
+            RecordRef::new(self, bucket, &key)
+                .read_for_client(None, WantedBodies::None)
+                .await
+        };
+        versions_listed_by(bucket, query, |list| list_for_client(self, bucket, list), current).await
     }
 
     /// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that

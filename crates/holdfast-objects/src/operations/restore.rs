@@ -75,6 +75,8 @@ impl ObjectRef<'_> {
                 ))
                 .into());
         }
+        // During an import, only a copy has the version's parts and its key.
+        self.unjudged().named(Some(version)).copy_first().await?;
         let wanted = WantedAction::get(self.key).at(Some(version));
         let (source, tags) =
             SourceObject::open(self.backend, caller, &self.bucket.name, wanted, self.encryption, true).await?;

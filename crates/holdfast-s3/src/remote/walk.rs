@@ -133,7 +133,7 @@ impl RemoteWalk {
             keys.entry(entry.key.clone()).or_default().push(entry);
         }
         if may_go_on {
-            let is_open = |key: &String| open.contains(key) || open.is_empty() && page.prefixes.is_empty();
+            let is_open = |key: &String| (open.is_empty() || open.contains(key)) && Some(key) > page.prefixes.last();
             self.unfinished = keys.extract_if(.., |key, _| is_open(key)).collect();
         }
         let keys = keys.into_iter().map(|(key, entries)| (key, oldest_first(entries)));
@@ -219,6 +219,13 @@ mod tests {
             page(&[("b", "v1"), ("c", "v1")], None),
         ];
         assert_eq!(walked(pages).unwrap(), "a v1 b v1 v2 v3 c v1");
+    }
+
+    #[test]
+    fn a_key_is_whole_once_a_folder_follows_it() {
+        let mut listed = page(&[("a", "v1")], Some("b/"));
+        listed.prefixes.push("b/".into());
+        assert_eq!(walked(vec![listed]).unwrap(), "a v1");
     }
 
     #[test]

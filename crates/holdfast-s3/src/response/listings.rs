@@ -68,8 +68,9 @@ pub fn objects(
             match &query.style {
                 Style::V1 => {
                     asked.key(xml, "Marker", Some(&asked.after));
-                    // Without a delimiter, clients go on after the last key.
-                    asked.key(xml, "NextMarker", page.next.filter(|_| !asked.delimiter.is_empty()));
+                    // Without a delimiter, clients go on after the last key, if there is one.
+                    let needs_marker = !asked.delimiter.is_empty() || page.entries.is_empty();
+                    asked.key(xml, "NextMarker", page.next.filter(|_| needs_marker));
                 }
                 Style::V2 { token, start_after, .. } => {
                     xml.optional("ContinuationToken", token.as_deref());
