@@ -112,6 +112,19 @@ def test_an_expired_key_ends_with_its_links_and_temporary_keys(cluster, holdfast
     until(lambda: status_of(s3.get_object) == 403)
     assert (status_of(temporary.get_object), requests.get(link).status_code) == (403, 403)
     assert "expired" in holdfast("key", "list").stdout
+    holdfast("key", "rights", ID, "--rights", "read")
+    assert status_of(s3.get_object) == 403
+
+
+def test_only_the_removal_of_a_policy_removes_boundary_and_expiry(cluster, holdfast):
+    limits = {"policy": allowing("*"), "boundary": allowing("GetObject"), "expires": "2099-01-01T00:00:00Z"}
+    assert create(cluster, access_key_id=ID, **limits).status_code == 201
+    before, replaced, removed = (
+        json.loads(holdfast("key", "rights", ID, "--json", *flags).stdout) for flags in [(), ("--rights", "read"), ("--all",)]
+    )
+    assert replaced["policy"] != before["policy"]
+    assert (replaced["boundary"], replaced["expires"]) == (before["boundary"], before["expires"])
+    assert removed == {"access_key_id": ID, "policy": None}
 
 
 def test_no_id_is_used_twice_or_names_another_principal(cluster, holdfast, work):

@@ -10,6 +10,7 @@ import pytest
 from botocore.handlers import disable_signing
 from comparison import assert_holds, describe, differences, hash_of, inventory, read, refusal
 from contents import PART_BYTES_MIN, put, put_many, put_parts
+from faulty_proxy import error
 from fixtures.cluster import until
 from stores import KMS_KEY
 
@@ -137,6 +138,23 @@ def test_keys_that_minio_hides_arrive_by_name(minio, imports, work):
     keys = ["a", "a/asked-for", "a/b", "c"]
     assert list(inventory(imports.s3(), "hiding")) == keys
     assert [describe(imports.s3(), "hiding", key) for key in keys] == [describe(source, "hiding", key) for key in keys]
+
+
+@soak
+def test_finish_asks_about_buckets_without_an_import_and_about_missing_counts(minio, proxy, imports, holdfast):
+    source = minio.s3()
+    for bucket in ("taken", "forgotten"):
+        source.create_bucket(Bucket=bucket)
+        put(source, bucket, "file")
+    proxy.fault = lambda request: error(403, "AccessDenied") if request.bucket == "minio" else request.forward()
+    preview = imports.start(minio, proxy.url, "--bucket", "taken").stdout
+    assert "no quota is imported" in preview and "--also FILE" in preview
+    refused = holdfast("import", "finish", check=False)
+    assert refused.returncode != 0 and "without an import here: forgotten" in refused.stderr
+    said = imports.refused_finish("taken")
+    assert "note: old has buckets without an import" in said and "counts cannot be read" in said
+    imports.finish()
+    assert imports.status("taken")["stage"] == "finished"
 
 
 @soak

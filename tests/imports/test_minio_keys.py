@@ -157,8 +157,6 @@ def store_of(cluster, minio):
 
 
 def import_keys(minio, holdfast, work):
-    # The command refuses a source without buckets.
-    minio.s3().create_bucket(Bucket="first")
     minio.mc("admin", "cluster", "iam", "export", "old", cwd=work)
     holdfast("remote", "set", "old", *minio.remote_arguments())
     return holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
@@ -180,6 +178,20 @@ def test_every_key_gets_the_answers_of_minio_or_a_named_refusal(minio, cluster, 
     lost = {key: there[key] - here[key] for key in ids if there[key] - here[key]}
     assert lost.keys() == NARROWED.keys(), lost
     assert all(line in preview for line in NARROWED.values())
+    assert "in the policy networks, a condition on aws:SourceIp" in preview and "What still differs" in preview
+
+
+@pytest.mark.soak
+def test_keys_stay_out_of_buckets_that_are_not_from_minio(minio, cluster, holdfast, work):
+    minio.s3().create_bucket(Bucket="imported")
+    minio.mc("admin", "user", "add", "old", "writer", SECRET)
+    minio.mc("admin", "policy", "attach", "old", "readwrite", "--user", "writer")
+    cluster.s3().create_bucket(Bucket="unrelated")
+    assert "do not come from this remote: unrelated" in import_keys(minio, holdfast, work)
+    cluster.s3().create_bucket(Bucket="later")
+    writer = store_of(cluster, minio).s3("writer", SECRET)
+    for call, arguments in [(writer.list_objects_v2, {}), (writer.put_object, {"Key": "new"})]:
+        assert [is_allowed(call, Bucket=bucket, **arguments) for bucket in ("imported", "later", "unrelated")] == [True, True, False]
 
 
 @pytest.mark.soak

@@ -155,11 +155,38 @@ def test_nothing_is_deleted_after_an_incomplete_listing(proxy, holdfast, cluster
     assert keys_of(cluster.s3(), "photos") == {*"abc"}
 
 
+def test_a_failed_lookup_does_not_make_a_remote_a_path(proxy, holdfast, cluster, work):
+    cluster.s3().put_object(Bucket="photos", Key="file", Body=b"x")
+    done = holdfast("sync", "--rest-endpoint", proxy.url, "hf://photos", "old:photos", check=False)
+    assert done.returncode != 0 and "cannot be looked up" in done.stderr
+    token, cluster.environment["HOLDFAST_ADMIN_TOKEN"] = cluster.environment["HOLDFAST_ADMIN_TOKEN"], "a-token-that-was-replaced"
+    done = holdfast("sync", "hf://photos", "old:photos", check=False)
+    cluster.environment["HOLDFAST_ADMIN_TOKEN"] = token
+    assert done.returncode != 0 and "cannot be looked up" in done.stderr
+    assert not (work / "old:photos").exists()
+
+
+@pytest.mark.parametrize("limits", [(), ("--rights", "read")])
+def test_a_key_that_is_no_operator_has_no_remotes(limits, proxy, holdfast, cluster, work):
+    cluster.s3().put_object(Bucket="photos", Key="file", Body=b"x")
+    key, before = json.loads(holdfast("key", "create", "plain", *limits, "--json").stdout), dict(cluster.environment)
+    cluster.environment |= {"AWS_ACCESS_KEY_ID": key["access_key_id"], "AWS_SECRET_ACCESS_KEY": key["secret_access_key"]}
+    cluster.environment["HOLDFAST_ADMIN_TOKEN"] = ""
+    done = holdfast("cp", "hf://photos/file", "old:file", check=False)
+    cluster.environment |= before
+    assert "is taken as a local path" in done.stderr
+    assert (work / "old:file").read_bytes() == b"x"
+
+
 def test_a_path_with_a_colon_stays_local(proxy, holdfast, work):
-    (work / "old:photos").mkdir()
-    (work / "old:photos/local").write_text("local")
-    holdfast("sync", "old:photos", "hf://photos")
-    for target in ("old:photos/new", "other:photos/new", "12:30.txt"):
+    for name in ("old:photos", "mine:photos"):
+        (work / name).mkdir()
+        (work / name / "local").write_text("local")
+    for ends in [("old:photos", "hf://photos"), ("hf://photos", "old:photos")]:
+        done = holdfast("sync", *ends, check=False)
+        assert done.returncode != 0 and "write ./old:photos" in done.stderr
+    holdfast("sync", "mine:photos", "hf://photos")
+    for target in ("./old:photos/new", "other:photos/new", "12:30.txt"):
         holdfast("cp", "hf://photos/local", target)
         assert (work / target).read_text() == "local"
     assert not proxy.writes

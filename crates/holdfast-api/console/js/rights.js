@@ -2,6 +2,7 @@
 
 import { send } from "./api.js";
 import { field, h, put } from "./dom.js";
+import { when } from "./format.js";
 import { problemSheet, say } from "./notice.js";
 import { inWords, policyInput, policyWarnings } from "./policy.js";
 
@@ -37,7 +38,10 @@ export function rightsFields(policy) {
   return { fields: [h("div", { class: "row" }, field("Rights", kind), short), long], read };
 }
 
-export const rightsInWords = ({ policy, user, warnings }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."), policyWarnings(warnings),
+export const rightsInWords = ({ policy, boundary, expires, user, warnings }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."), policyWarnings(warnings),
+  ...(boundary ? [h("p", {}, "Its boundary must allow each request, too:"), inWords(boundary)] : []),
+  ...(expires ? [h("p", {}, `Expiry: ${when(expires)}`)] : []),
+  ...(policy && (boundary || expires) ? [h("p", {}, "Choosing all rights also removes boundary and expiry.")] : []),
   h("p", {}, user ? `These rights apply to the buckets of ${user}, and to data that other users share.` : "The key has no user, so these rights apply to the buckets of all owners."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
 
@@ -55,8 +59,9 @@ export function rightsSheet(key, changed) {
     save.disabled = true;
     try {
       // In this order, the key never lacks both limits in between.
-      if (user.value && user.value !== key.user) await set("user", { user: user.value });
-      let now = await set("policy", read() ?? undefined);
+      let now = user.value && user.value !== key.user ? await set("user", { user: user.value }) : key;
+      // A needless DELETE would remove the boundary and the expiry.
+      if (read() || now.policy) now = await set("policy", read() ?? undefined);
       if (!user.value && now.user) now = await set("user");
       form.replaceWith(rightsSheet(now, changed));
       say("The rights are replaced.");

@@ -184,6 +184,12 @@ impl RestUrlArgs {
         Ok(RestClient::new(&self.endpoints(s3)?, key)?)
     }
 
+    /// Whether a flag or the environment names a REST endpoint.
+    pub fn has_endpoint(&self) -> bool {
+        parse_endpoints(self.rest_endpoint.as_deref(), self.rest_endpoints.as_deref()).is_some()
+            || LocalNode::in_environment().is_some()
+    }
+
     /// For routes that only operators may call. It signs with the admin token, if the environment has one.
     pub fn operator_client(&self, s3: &S3Args) -> Result<RestClient, Failure> {
         let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);

@@ -1,7 +1,5 @@
 //! Access keys. The secret is returned once, when a key is created.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -184,7 +182,7 @@ pub(crate) async fn remove_user(state: App, caller: By, id: Path<AccessKeyPath>)
 
 /// Replace the policy of an access key
 ///
-/// The key loses its boundary and its expiry. Once answered, the policy holds on every node and gateway.
+/// The key keeps its boundary and its expiry. Once answered, the policy holds on every node and gateway.
 #[utoipa::path(
     put, path = "/v1/keys/{id}/policy", operation_id = "replace_key_policy", tag = "keys", params(AccessKeyPath),
     request_body(content = KeyRights, example = json!({"rights": ["read"], "buckets": ["photos"]})),
@@ -207,7 +205,7 @@ pub(crate) async fn replace_policy(
             "send one of them, or use DELETE to give the key all rights",
         ));
     }
-    change(state, caller, id, |key| replace_rights(key, policy.clone())).await
+    change(state, caller, id, |key| key.policy.clone_from(&policy)).await
 }
 
 /// Remove the policy of an access key
@@ -225,7 +223,7 @@ pub(crate) async fn remove_policy(
     caller: By,
     id: Path<AccessKeyPath>,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, |key| replace_rights(key, None)).await
+    change(state, caller, id, remove_limits).await
 }
 
 async fn change(
@@ -316,9 +314,9 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
     })
 }
 
-/// Replaces all that limits a key, apart from its user.
-fn replace_rights(key: &mut AccessKey, policy: Option<Arc<str>>) {
-    (key.policy, key.boundary, key.expires_s) = (policy, None, None);
+/// Removes all that limits a key, apart from its user.
+fn remove_limits(key: &mut AccessKey) {
+    (key.policy, key.boundary, key.expires_s) = (None, None, None);
 }
 
 #[cfg(test)]

@@ -93,14 +93,14 @@ fn end_after(duration: &str) -> Result<Timestamp, &'static str> {
         .ok_or("write for example 30m, 12h, 30d or 52w")
 }
 
-/// Show what a key may do. With flags, replace all its rights
+/// Show what a key may do. With flags, replace its policy
 #[derive(Args, Debug)]
 pub struct KeyRightsArgs {
     /// Id of the access key
     id: String,
     #[command(flatten)]
     limits: KeyLimitArgs,
-    /// Remove the key's policy, so that it has all rights in all buckets, or in those of its user
+    /// Remove the key's policy, boundary and expiry, so that it has all rights in all buckets, or in those of its user
     #[arg(long, conflicts_with_all = ["rights", "bucket", "prefix", "until", "policy"])]
     all: bool,
     #[command(flatten)]

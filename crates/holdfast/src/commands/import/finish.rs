@@ -15,11 +15,13 @@ use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
 use crate::commands::import::named_keys::NamedKeys;
+use crate::commands::import::source::StoreReader;
 use crate::commands::import::status::{SelectionArgs, selected, warn_if_unconfigured};
 use crate::commands::import::wait::{self, bucket_names};
 use crate::commands::import::wording::{
     amount, conflict_lines, grouped, held_deletions, leave_out_flags, problem_lines,
 };
+use crate::commands::remotes::{self, RemoteStore};
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note, short_date};
@@ -226,31 +228,87 @@ async fn settle(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) 
             "copy what you need with `holdfast cp REMOTE:BUCKET/KEY hf://BUCKET/KEY`",
         )?;
     }
+    confirm_expiry(args, rest, imports).await?;
     let remote_names = imports
         .iter()
         .map(|import| import.remote.as_str())
         .filter(|name| !name.is_empty());
     for name in BTreeSet::from_iter(remote_names) {
-        let remote = rest.remote_key(name).await?.into_typed().remote;
-        let usage = MinioAdmin::new(remote)?.usage().await.unwrap_or_else(|error| {
+        let RemoteStore { s3, remote } = remotes::open(rest, name).await?;
+        confirm_other_buckets(args, rest, &StoreReader::new(name, s3)).await?;
+        let of_remote = Vec::from_iter(imports.iter().filter(|import| import.remote == name));
+        confirm_hidden_keys(args, &MinioAdmin::new(remote)?, &of_remote).await?;
+    }
+    Ok(())
+}
+
+/// The old store is turned off after the finish, so a bucket without an import would be lost.
+async fn confirm_other_buckets(args: &FinishArgs, rest: &RestClient, source: &StoreReader) -> Result<(), Failure> {
+    let name = &source.name;
+    let warning = match source.bucket_names().await {
+        Ok(buckets) => match without_import(buckets, name, &rest.imports().await?.imports).as_slice() {
+            [] => return Ok(()),
+            left => format!("{name} has buckets without an import here: {}", left.join(", ")),
+        },
+        Err(failure) => format!("{name} may have buckets without an import here: {}", failure.what),
+    };
+    let warning = escape_control(&warning);
+    if args.selection.buckets.is_empty() {
+        return ask(
+            args,
+            &warning,
+            &format!("first import them with `holdfast import {name}`"),
+        );
+    }
+    note(format_args!("note: {warning}"));
+    Ok(())
+}
+
+/// A finished import does not name its source, so it counts for the bucket of its own name.
+fn without_import(mut buckets: Vec<String>, remote: &str, imports: &[ImportStatus]) -> Vec<String> {
+    let sources = imports.iter().filter_map(|import| match import.remote.as_str() {
+        "" => (import.stage == ImportStage::Finished).then_some(&import.bucket),
+        name => (name == remote).then_some(&import.source_bucket),
+    });
+    let sources: BTreeSet<&String> = sources.collect();
+    buckets.retain(|bucket| !sources.contains(bucket));
+    buckets
+}
+
+async fn confirm_hidden_keys(args: &FinishArgs, minio: &MinioAdmin, imports: &[&ImportStatus]) -> Result<(), Failure> {
+    let usage = match minio.usage().await {
+        Ok(Some(usage)) => usage,
+        Ok(None) => return Ok(()),
+        Err(error) => {
             let warning = format!(
-                "warning: MinIO's own counts cannot be compared, to find hidden keys: {}",
+                "MinIO's own counts cannot be read, so keys that its listings hide would stay behind unnoticed. Its \
+                 quotas cannot be read either, and may be missing here: {}",
                 error.reason
             );
-            note_lines(&[warning]);
-            None
-        });
-        let Some(usage) = usage else { continue };
-        let of_remote = imports.iter().filter(|import| import.remote == name);
-        for warning in of_remote.filter_map(|import| hidden_keys(import, &usage)) {
-            ask(
-                args,
-                &warning,
-                "name the hidden keys with --also FILE, or wait for MinIO's next scan",
-            )?;
+            let otherwise = "give the remote a key and an address that reach MinIO's admin API";
+            return ask(args, &escape_control(&warning), otherwise);
         }
+    };
+    let hidden = imports.iter().filter_map(|import| hidden_keys(import, &usage));
+    for warning in hidden.chain(uncounted(imports, &usage)) {
+        ask(
+            args,
+            &warning,
+            "name the hidden keys with --also FILE, or wait for MinIO's next scan",
+        )?;
     }
-    confirm_expiry(args, rest, imports).await
+    Ok(())
+}
+
+/// A warning if MinIO has no count for some buckets. An empty bucket has no key that could hide another.
+fn uncounted(imports: &[&ImportStatus], usage: &StoreUsage) -> Option<String> {
+    let missing = imports
+        .iter()
+        .filter(|import| versions_found(import) > 0 && usage.of(&import.source_bucket).is_none());
+    let names = Vec::from_iter(missing.map(|import| import.bucket.as_str())).join(", ");
+    (!names.is_empty()).then(|| {
+        format!("MinIO has not counted {names} yet, so keys that its listings hide would stay behind unnoticed")
+    })
 }
 
 /// A warning if MinIO has counted more than its listings show.
@@ -329,6 +387,33 @@ mod tests {
         };
         let failure = require_verified(&[verified(), troubled]).expect_err("a problem");
         assert!(failure.advice.ends_with("--leave-out photos/sealed"), "{failure}");
+    }
+
+    #[test]
+    fn buckets_without_an_import_from_their_remote_are_named() {
+        let import = |bucket: &str, remote: &str, source_bucket: &str, stage| ImportStatus {
+            bucket: bucket.to_owned(),
+            remote: remote.to_owned(),
+            source_bucket: source_bucket.to_owned(),
+            stage,
+            ..ImportStatus::default()
+        };
+        let imports = [
+            import("renamed", "old", "running", ImportStage::Verified),
+            import("done", "", "", ImportStage::Finished),
+            import("foreign", "other", "foreign", ImportStage::Copying),
+        ];
+        let buckets = ["running", "done", "foreign", "new"].map(String::from).into();
+        assert_eq!(without_import(buckets, "old", &imports), ["foreign", "new"]);
+    }
+
+    #[test]
+    fn a_missing_count_is_a_warning() {
+        let warns = ["null", r#"{"other": {}}"#, r#"{"photos": {}}"#].map(|buckets| {
+            let usage = format!(r#"{{"lastUpdate": "", "bucketsUsageInfo": {buckets}}}"#);
+            uncounted(&[&verified()], &serde_json::from_str(&usage).expect("valid")).is_some()
+        });
+        assert_eq!(warns, [true, true, false]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
 use reqwest::StatusCode;
+use reqwest::header::SERVER;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -84,7 +85,20 @@ impl MinioAdmin {
 
     /// `None`: the store is not MinIO.
     pub async fn usage(&self) -> Result<Option<StoreUsage>, SourceError> {
-        self.get("datausageinfo").await
+        let usage = self.get("datausageinfo").await?;
+        if usage.is_none() && self.is_minio().await? {
+            let mut error = SourceError::broken("");
+            "its admin API does not answer, perhaps because a proxy refuses /minio/admin".clone_into(&mut error.reason);
+            return Err(error);
+        }
+        Ok(usage)
+    }
+
+    /// Whether the `Server` header of an S3 answer names MinIO. A refusal has that header, too.
+    pub async fn is_minio(&self) -> Result<bool, SourceError> {
+        let response = with_retries(async || self.signed("")?.send().await.map_err(broken_body)).await?;
+        let server = response.headers().get(SERVER);
+        Ok(server.is_some_and(|name| name.as_bytes().starts_with(b"MinIO")))
     }
 
     pub async fn quota_bytes(&self, bucket: &str) -> Result<Option<u64>, SourceError> {
@@ -95,7 +109,8 @@ impl MinioAdmin {
 
     async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<Option<T>, SourceError> {
         with_retries(async || {
-            let response = self.signed(route)?.send().await.map_err(broken_body)?;
+            let request = self.signed(&format!("minio/admin/v3/{route}"))?;
+            let response = request.send().await.map_err(broken_body)?;
             let status = response.status();
             read_answer(status, &bounded_body(response).await?)
         })
@@ -103,8 +118,8 @@ impl MinioAdmin {
     }
 
     /// The admin API wants the signature in a header, whereas the S3 client signs URLs.
-    fn signed(&self, route: &str) -> Result<reqwest::RequestBuilder, SourceError> {
-        let url = format!("{}/minio/admin/v3/{route}", self.remote.url.trim_end_matches('/'));
+    fn signed(&self, path: &str) -> Result<reqwest::RequestBuilder, SourceError> {
+        let url = format!("{}/{path}", self.remote.url.trim_end_matches('/'));
         let url = reqwest::Url::parse(&url).map_err(SourceError::broken)?;
         let request = http::Request::get(url.as_str()).body(()).map_err(SourceError::broken)?;
         let (mut head, ()) = request.into_parts();

@@ -133,21 +133,21 @@ impl StoreReader {
     }
 
     /// The named buckets, or else all. Named ones are not looked up, because a key may lack the right to list all.
-    pub async fn chosen_buckets(&self, named: &[String]) -> Result<Vec<String>, Failure> {
+    pub async fn chosen_buckets(&self, named: &[String], may_be_none: bool) -> Result<Vec<String>, Failure> {
         let mut names = match named {
             [] => self.bucket_names().await?,
             _ => named.to_vec(),
         };
         names.sort();
         names.dedup();
-        if names.is_empty() {
+        if names.is_empty() && !may_be_none {
             let what = format!("{} shows no bucket to the remote's key", self.name);
             return Err(Failure::new(what, "use a key that may read everything there").exit(Exit::NotFound));
         }
         Ok(names)
     }
 
-    async fn bucket_names(&self) -> Result<Vec<String>, Failure> {
+    pub async fn bucket_names(&self) -> Result<Vec<String>, Failure> {
         let list = self.document(|| S3Request::service(Method::Get), "ListAllMyBucketsResult");
         let list = list
             .await

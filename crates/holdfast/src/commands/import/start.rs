@@ -72,11 +72,20 @@ pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let s3 = args.s3.client().ok().filter(|_| !is_block_left_out);
     let keys = args.keys.as_deref().map(KeyImport::read).transpose()?;
     let RemoteStore { s3: source, remote } = remotes::open(&rest, name).await?;
-    let keys = keys.map(|keys| keys.with_source_key(&remote.access_key_id));
     let source = StoreReader::new(name, source);
-    let buckets = source.chosen_buckets(&args.buckets).await?;
+    let buckets = source.chosen_buckets(&args.buckets, keys.is_some()).await?;
     let also = NamedKeys::read(args.also.as_deref(), &buckets)?;
     let cluster = ClusterInventory::read(&rest, s3.is_some()).await?;
+    let keys = match keys {
+        Some(keys) => {
+            // A key may lack the right to list all buckets. Then only the chosen ones count as the source's.
+            let mut at_source = source.bucket_names().await.unwrap_or_default();
+            at_source.extend_from_slice(&buckets);
+            let closed = cluster.buckets_not_from(name, &at_source);
+            Some(keys.for_cluster(&remote.access_key_id, &closed))
+        }
+        None => None,
+    };
     let (plans, mut notes) = plan_all(&source, remote, &cluster, &buckets).await?;
     if let Some(keys) = &keys {
         notes.push(format!("Keys: {}", keys.summary()));
@@ -159,20 +168,23 @@ async fn plan_all(
 ) -> Result<(Vec<BucketImport>, Vec<String>), Failure> {
     let key_id = remote.access_key_id.clone();
     let minio = MinioAdmin::new(remote)?;
-    let (usage, note) = match minio.usage().await {
-        Ok(Some(usage)) => (Some(usage), Some(HIDDEN_KEYS.to_owned())),
-        Ok(None) => (None, None),
-        Err(error) => (
-            None,
-            Some(format!(
+    let mut notes = Vec::new();
+    let (usage, is_minio) = match minio.usage().await {
+        Ok(None) => (None, false),
+        Ok(usage) => (usage, true),
+        Err(error) => {
+            notes.push(format!(
                 "MinIO's quotas and sizes cannot be read, so no quota is imported: {}.",
                 error.reason
-            )),
-        ),
+            ));
+            (None, minio.is_minio().await.unwrap_or(false))
+        }
     };
+    notes.extend(is_minio.then(|| HIDDEN_KEYS.to_owned()));
     let planner = Planner {
         source,
         key_id: &key_id,
+        is_minio,
         minio: usage.is_some().then_some(&minio),
         usage: usage.as_ref(),
         cluster,
@@ -183,7 +195,7 @@ async fn plan_all(
         .buffered(BUCKETS_READ_AT_ONCE);
     let plans = plans.inspect(|_| progress.inc(1)).try_collect().await;
     progress.finish_and_clear();
-    Ok((plans?, Vec::from_iter(note)))
+    Ok((plans?, notes))
 }
 
 async fn wait_for_first_passes(rest: &RestClient, buckets: &[String], out: &mut Printer) -> Result<(), Failure> {

@@ -1,14 +1,15 @@
 //! Finds the stores at the two ends of `cp` and `sync`: the cluster, or a remote that is written `REMOTE:BUCKET/KEY`.
 //!
-//! **Invariant**: such an argument is a local path if that path or its first directory exists, or if no remote of
-//! that name can be found. Paths with a colon meant that before there were remotes.
+//! **Invariant**: such an argument is a local path only if it is certain that the caller has no remote of that name.
+//! Paths with a colon meant that before there were remotes. A failed lookup is an error, because a backup to a remote
+//! must never turn into a download.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
-use holdfast_client::{ErrorKind, HfUri};
+use holdfast_client::{Error, ErrorKind, HfUri};
 use holdfast_objects::remotes::is_remote_name;
 
 use crate::commands::arguments::PathOrUri;
@@ -17,6 +18,16 @@ use crate::commands::objects::transfers::{DirectArgs, transfer_client};
 use crate::commands::remotes::RemoteStore;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::note;
+
+/// How a node's refusals of a valid key begin. Wrong credentials get the same status and code.
+const NO_OPERATOR_MESSAGES: [&str; 2] = ["only the admin token and the root key", "an access key with a policy"];
+
+/// A definite answer to the question for a remote.
+enum Lookup {
+    Found(Box<RemoteStore>),
+    /// With the reason why the caller has no such remote.
+    Absent(Failure),
+}
 
 /// The ends of a copy, with the client of each that is a remote.
 pub struct Ends {
@@ -108,17 +119,27 @@ async fn resolve(
         return Ok((end, None));
     };
     let shown = path.display();
-    match find_remote(name, s3, direct).await {
-        Ok(_) if uri.bucket.is_empty() => Err(Failure::usage(
+    let exists = std::fs::symlink_metadata(format!("{name}:{}", uri.bucket)).is_ok();
+    let lookup = find_remote(name, s3, direct).await.map_err(|failure| {
+        let what = format!("{shown} may name a remote, which cannot be looked up: {}", failure.what);
+        Failure::new(what, format!("{}; or write ./{shown} for a local path", failure.advice)).exit(failure.exit)
+    })?;
+    match lookup {
+        Lookup::Found(_) if exists => Err(Failure::usage(
+            format!("{shown} names both a local path and the remote {name}"),
+            format!("write ./{shown} for the local path; for the remote, rename that path or change the directory"),
+        )),
+        Lookup::Found(_) if uri.bucket.is_empty() => Err(Failure::usage(
             format!("{shown} names no bucket of the remote {name}"),
             format!("write {name}:BUCKET/KEY, or ./{shown} for a local path"),
         )),
-        Ok(store) => Ok((PathOrUri::Uri(uri), Some(store.s3))),
-        Err(failure) if may_be_new_path => {
+        Lookup::Found(store) => Ok((PathOrUri::Uri(uri), Some(store.s3))),
+        Lookup::Absent(_) if exists => Ok((end, None)),
+        Lookup::Absent(failure) if may_be_new_path => {
             note(format_args!("note: {shown} is taken as a local path: {}", failure.what));
             Ok((end, None))
         }
-        Err(failure) => {
+        Lookup::Absent(failure) => {
             let what = format!("{shown} is no local path, and no remote was found: {}", failure.what);
             let exit = match failure.exit {
                 // This is the code for a file that does not exist.
@@ -135,25 +156,69 @@ fn as_remote(path: &Path) -> Option<(&str, HfUri)> {
     let text = path.to_str()?;
     let (name, rest) = text.split_once(':').filter(|(name, _)| is_remote_name(name))?;
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-    let exists = std::fs::symlink_metadata(format!("{name}:{bucket}")).is_ok();
-    (!exists).then(|| (name, HfUri::new(bucket, key)))
+    Some((name, HfUri::new(bucket, key)))
 }
 
 /// Asks with the admin token if the environment has one, and otherwise with the access key.
-async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<RemoteStore, Failure> {
-    match direct.rest.operator_client(s3)?.remote_key(name).await {
-        Ok(answer) => RemoteStore::new(name, answer.into_typed().remote),
-        Err(error) if error.kind == ErrorKind::Denied => {
-            let advice = "only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key";
-            Err(error.with_advice(advice).into())
-        }
-        Err(error) => Err(error.into()),
+async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Lookup, Failure> {
+    let rest = match direct.rest.operator_client(s3) {
+        Err(failure) if !direct.rest.has_endpoint() => return Ok(Lookup::Absent(failure)),
+        rest => rest?,
+    };
+    let mut error = match rest.remote_key(name).await {
+        Ok(answer) => return RemoteStore::new(name, answer.into_typed().remote).map(|it| Lookup::Found(it.into())),
+        Err(error) => error,
+    };
+    if error.kind == ErrorKind::Denied {
+        error = error.with_advice("only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key");
     }
+    if is_definite(&error) {
+        return Ok(Lookup::Absent(error.into()));
+    }
+    Err(error.into())
+}
+
+/// Whether a node has said that there is no such remote, that it lacks the route, or that the key is no operator.
+fn is_definite(error: &Error) -> bool {
+    let is_no_operator = NO_OPERATOR_MESSAGES
+        .iter()
+        .any(|start| error.message.starts_with(start));
+    error.has_code("no_such_remote")
+        || error.has_code("no_such_resource")
+        || (error.has_code("denied") && is_no_operator)
 }
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::Changes;
+
     use super::*;
+
+    #[test]
+    fn an_outage_or_a_refused_token_does_not_prove_that_a_remote_is_absent() {
+        for (code, message, expected) in [
+            (Some("no_such_remote"), "there is no remote old", true),
+            (Some("no_such_resource"), "this path does not exist", true),
+            (
+                Some("denied"),
+                "only the admin token and the root key may do this",
+                true,
+            ),
+            (Some("denied"), "the admin token is wrong", false),
+            (Some("unavailable"), "too few replicas can be reached", false),
+            (Some(""), "remotes: status 404", false),
+            (None, "timed out", false),
+        ] {
+            let error = Error {
+                message: message.to_owned(),
+                advice: String::new(),
+                kind: ErrorKind::Failed,
+                changes: Changes::None,
+                code: code.map(str::to_owned),
+            };
+            assert_eq!(is_definite(&error), expected, "{message}");
+        }
+    }
 
     #[test]
     fn only_a_name_before_the_first_colon_can_be_a_remote() {

@@ -112,7 +112,7 @@ pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
     let source = StoreReader::new(&args.remote, remotes::open(&rest, &args.remote).await?.s3);
     let (buckets, imports) = tokio::try_join!(rest.buckets(), rest.imports())?;
     let (mut out, mut faults) = (Printer::for_changes(json), 0);
-    for name in &source.chosen_buckets(&args.buckets).await? {
+    for name in &source.chosen_buckets(&args.buckets, false).await? {
         let Some(bucket) = buckets.buckets.iter().find(|bucket| bucket.name == *name) else {
             out.line(
                 format!("{name}: the bucket is missing here"),

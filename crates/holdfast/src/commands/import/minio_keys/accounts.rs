@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::export::{AttachedPolicies, IamExport, ServiceAccount};
-use super::policy::KeyPolicy;
+use super::policy::{KeyPolicy, boundary_without};
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;
@@ -52,6 +52,31 @@ impl KeyPlan {
             ));
         }
         plan
+    }
+
+    /// Keeps all keys out of buckets that MinIO's policies were not written for. The keys have no user, so a pattern
+    /// such as `*` would open them.
+    pub fn close_buckets(&mut self, buckets: &[&str]) {
+        if buckets.is_empty() || self.keys.is_empty() {
+            return;
+        }
+        self.notes.insert(format!(
+            "each key's boundary denies the buckets here that do not come from this remote: {}",
+            buckets.join(", ")
+        ));
+        for key in &mut self.keys {
+            match boundary_without(key.boundary.as_deref(), buckets) {
+                Ok(boundary) => key.boundary = Some(boundary),
+                Err(why) => {
+                    key.disabled = true;
+                    self.notes.insert(format!(
+                        "the key {} is disabled: its boundary cannot deny the other buckets ({why}), so its policy may \
+                         open them",
+                        key.access_key_id.as_deref().unwrap_or_default()
+                    ));
+                }
+            }
+        }
     }
 
     fn rights_of_user(&mut self, export: &IamExport, user: &str, more_groups: &[String]) -> Rights {

@@ -31,6 +31,9 @@ pub use policy::narrow_bucket_policy;
 /// Keys that are created at a time. Each creation waits for all nodes, and for seconds if one is down.
 const CREATIONS_MAX: usize = 8;
 
+const DIFFERENCES: &str = "a key may see more names of buckets and attributes of objects than in MinIO, and conditions on \
+                           encryption see a bucket's default; see \"What still differs\" in docs/operate/minio-keys.md";
+
 /// An export of MinIO, and the keys that it becomes.
 pub struct KeyImport {
     export: IamExport,
@@ -54,8 +57,10 @@ impl KeyImport {
     }
 
     /// Names the key with which the remote is read. If that is MinIO's root, the root's service accounts are enabled.
-    pub fn with_source_key(self, id: &str) -> Self {
-        let plan = KeyPlan::of(&self.export, Some(id), Timestamp::now());
+    /// `closed_buckets` are those of the cluster that do not come from the remote.
+    pub fn for_cluster(self, source_key: &str, closed_buckets: &[&str]) -> Self {
+        let mut plan = KeyPlan::of(&self.export, Some(source_key), Timestamp::now());
+        plan.close_buckets(closed_buckets);
         Self { plan, ..self }
     }
 
@@ -73,7 +78,7 @@ impl KeyImport {
 
     /// All that is left out or narrowed, one line each.
     pub fn notes(&self) -> Vec<String> {
-        let notes = self.plan.notes.iter();
+        let notes = self.plan.notes.iter().map(String::as_str).chain([DIFFERENCES]);
         notes.map(|note| escape_control(note).into_owned()).collect()
     }
 

@@ -18,6 +18,9 @@ const SHOWING_ACTIONS: [&str; 4] = ["*", "ListAllMyBuckets", "ListBucket", "GetB
 /// What `mc anonymous` allows beyond reading.
 const WRITING_ACTIONS: [&str; 3] = ["*", "PutObject", "DeleteObject"];
 
+const ADDRESS_NOTE: &str = "condition on aws:SourceIp sees the address of a load balancer or proxy, unless the nodes \
+                            name it with --trusted-proxy";
+
 /// Collects the statements of all policies that apply to one key.
 pub(super) struct KeyPolicy<'a> {
     user: &'a str,
@@ -53,6 +56,11 @@ impl<'a> KeyPolicy<'a> {
                     "{label} has a Deny of s3:ListBucket, which here covers listings of versions, too"
                 ));
             }
+            if source.denies() && source.has_action("ListBucketVersions") && !source.has_action("ListBucket") {
+                notes.insert(format!(
+                    "{label} has a Deny of s3:ListBucketVersions, which here holds even with s3:ListBucket"
+                ));
+            }
             let translated = source.translate().unwrap_or_else(|what| {
                 if source.denies() {
                     self.flaw = Some(format!("{label} has a Deny with {what}, which is widened here"));
@@ -61,6 +69,9 @@ impl<'a> KeyPolicy<'a> {
                 notes.insert(format!("{label} loses an Allow with {what}"));
                 Vec::new()
             });
+            if translated.iter().any(Statement::tests_address) {
+                notes.insert(format!("in {label}, a {ADDRESS_NOTE}"));
+            }
             translated.into_iter().for_each(|statement| self.merge(statement));
         }
         if !dropped.is_empty() {
@@ -106,6 +117,28 @@ impl<'a> KeyPolicy<'a> {
     }
 }
 
+/// A key's boundary with a `Deny` of everything in these buckets. An error says why that is no valid policy.
+pub(super) fn boundary_without(boundary: Option<&str>, buckets: &[&str]) -> Result<String, String> {
+    let mut statements = match boundary {
+        Some(text) => {
+            let policy: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+            entries(&policy["Statement"]).to_vec()
+        }
+        None => vec![Statement::everywhere(false, "*").to_json()],
+    };
+    let resources = buckets
+        .iter()
+        .flat_map(|name| [(*name).to_owned(), format!("{name}/*")]);
+    let deny = Statement {
+        resources: resources.collect(),
+        ..Statement::everywhere(true, "*")
+    };
+    statements.push(deny.to_json());
+    let text = policy_text(statements);
+    AccessPolicy::parse(&text, PolicyHolder::AccessKey).map_err(|error| error.message.to_string())?;
+    Ok(text)
+}
+
 /// Whether a statement can put a bucket into a client's list of buckets in MinIO.
 fn shows_buckets(statement: &Statement) -> bool {
     !statement.denies
@@ -126,7 +159,7 @@ pub struct NarrowedPolicy {
 
 /// MinIO applies a bucket's policy only to unsigned requests, whereas `"*"` includes every key here. So each `Allow`
 /// is limited to unsigned requests. A `Deny` still binds everybody, as it does in AWS.
-pub fn narrow_bucket_policy(json: &str) -> NarrowedPolicy {
+pub fn narrow_bucket_policy(json: &str, is_minio: bool) -> NarrowedPolicy {
     let mut narrowed = NarrowedPolicy::default();
     let (mut kept, mut notes) = (Vec::new(), BTreeSet::new());
     let policy: Value = serde_json::from_str(json.trim_start_matches('\u{FEFF}')).unwrap_or_default();
@@ -142,9 +175,11 @@ pub fn narrow_bucket_policy(json: &str) -> NarrowedPolicy {
             Err("NotPrincipal".to_owned())
         } else if principal == "*" || texts(&principal["AWS"]).iter().any(|name| name == "*") {
             source.translate()
-        } else {
+        } else if is_minio {
             notes.insert("statements for named principals are dropped; MinIO ignores them".to_owned());
             continue;
+        } else {
+            Err("a named principal".to_owned())
         };
         match translated {
             Ok(statements) => kept.extend(statements),
@@ -159,6 +194,9 @@ pub fn narrow_bucket_policy(json: &str) -> NarrowedPolicy {
     }
     kept.retain(|statement| statement.denies || !narrowed.inexpressible_deny);
     notes.extend(kept.iter().map(|statement| effect_note(statement).to_owned()));
+    if kept.iter().any(Statement::tests_address) {
+        notes.insert(format!("a {ADDRESS_NOTE}"));
+    }
     narrowed.policy = (!kept.is_empty()).then(|| policy_text(kept.iter().map(for_bucket)));
     narrowed.notes = notes.iter().map(|note| escape_control(note).into_owned()).collect();
     narrowed

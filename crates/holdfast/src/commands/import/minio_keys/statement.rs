@@ -47,6 +47,10 @@ impl Statement {
         }
     }
 
+    pub fn tests_address(&self) -> bool {
+        self.conditions.values().any(|keys| !keys["aws:SourceIp"].is_null())
+    }
+
     pub fn to_json(&self) -> Value {
         let actions: Vec<_> = self.actions.iter().map(|action| format!("s3:{action}")).collect();
         let resources: Vec<_> = self.resources.iter().map(|path| [ARN_PREFIX, path].concat()).collect();
@@ -136,11 +140,8 @@ impl SourceStatement<'_> {
             let mut theirs = pair.theirs.iter().map(|action| self.has_action(action));
             let is_named = self.has_action(pair.ours);
             match (self.denies(), self.subject) {
-                // MinIO obeys a `Deny` of `s3:DeleteObjectVersion`, although no request needs that action.
-                (true, Subject::User(_)) if pair.ours == "DeleteObjectVersion" => is_named || theirs.all(|has| has),
-                (true, _) if pair.theirs.is_empty() => is_named,
-                (true, Subject::User(_)) => theirs.all(|has| has),
-                (true, Subject::Bucket) => is_named || theirs.all(|has| has),
+                // A `Deny` of a named action holds even if MinIO decides its requests by other actions, too.
+                (true, _) => is_named || (!pair.theirs.is_empty() && theirs.all(|has| has)),
                 (false, Subject::User(_)) => theirs.any(|has| has),
                 (false, Subject::Bucket) => is_named && theirs.any(|has| has),
             }

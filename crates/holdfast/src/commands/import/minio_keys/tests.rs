@@ -236,7 +236,7 @@ fn a_public_bucket_gives_keys_nothing() {
             json!({ "AWS": ["key"] }),
         ),
     ];
-    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string());
+    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true);
     let (policy, bucket) = (narrowed.policy.unwrap(), PolicyHolder::Bucket("one"));
     assert_eq!(ask(&policy, bucket, None, "GetObject", "one/a"), Permission::Allowed);
     assert_eq!(
@@ -252,6 +252,64 @@ fn a_public_bucket_gives_keys_nothing() {
         "Condition",
         unknown,
     ));
-    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string());
+    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true);
     assert!(narrowed.inexpressible_deny && narrowed.policy.is_none());
+}
+
+#[test]
+fn a_deny_for_a_named_principal_is_dropped_only_for_minio() {
+    let statements = [
+        with(statement("Allow", "s3:GetObject", "one/*"), "Principal", json!("*")),
+        with(
+            statement("Deny", "s3:*", "one/*"),
+            "Principal",
+            json!({ "AWS": ["key"] }),
+        ),
+    ];
+    for is_minio in [true, false] {
+        let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), is_minio);
+        assert_eq!(
+            (narrowed.policy.is_some(), narrowed.inexpressible_deny),
+            (is_minio, !is_minio)
+        );
+    }
+}
+
+#[test]
+fn a_deny_of_listing_versions_is_kept() {
+    let (policy, ..) = translated(&[
+        statement("Allow", "s3:*", "*"),
+        statement("Deny", "s3:ListBucketVersions", "one"),
+    ]);
+    assert!(allows(&policy, "ListBucket", "one") && !allows(&policy, "ListBucketVersions", "one"));
+}
+
+#[test]
+fn a_condition_on_the_address_gets_a_note() {
+    let office = json!({ "IpAddress": { "aws:SourceIp": "192.0.2.0/24" } });
+    let allow = with(statement("Allow", "s3:GetObject", "one/*"), "Condition", office);
+    let of_bucket = json!({ "Statement": with(allow.clone(), "Principal", json!("*")) });
+    for notes in [
+        translated(&[allow]).2,
+        narrow_bucket_policy(&of_bucket.to_string(), true).notes,
+    ] {
+        assert!(notes.iter().any(|note| note.contains("--trusted-proxy")), "{notes:?}");
+    }
+}
+
+#[test]
+fn keys_are_kept_out_of_other_buckets_or_disabled() {
+    let mut fitting = plan(None);
+    fitting.close_buckets(&["other"]);
+    let may = |id, action, path| allows(key(&fitting, id).unwrap().boundary.as_ref().unwrap(), action, path);
+    for id in ["ann", "of-ann"] {
+        assert!(may(id, "GetObject", "other-2/a") && !may(id, "GetObject", "other/a"));
+        assert!(!may(id, "ListBucket", "other") && !key(&fitting, id).unwrap().disabled);
+    }
+    assert!(!may("of-ann", "DeleteObject", "one/a"));
+
+    let many = Vec::from_iter((0..2_000).map(|number| format!("bucket-{number}")));
+    let mut overlong = plan(None);
+    overlong.close_buckets(&Vec::from_iter(many.iter().map(String::as_str)));
+    assert!(overlong.keys.iter().all(|key| key.disabled));
 }

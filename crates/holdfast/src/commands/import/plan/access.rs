@@ -21,8 +21,8 @@ const SWITCHES: [&str; 4] = [
 
 impl BucketImport {
     /// `is_restricted`: the source's public access block may keep a public policy from having effect.
-    pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool) {
-        let narrowed = narrow_bucket_policy(text);
+    pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool, is_minio: bool) {
+        let narrowed = narrow_bucket_policy(text, is_minio);
         if narrowed.inexpressible_deny {
             let why = narrowed.notes.join("; ");
             return self.omit(
@@ -143,7 +143,7 @@ mod tests {
             "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::photos/*"]}]}"#;
         for is_restricted in [false, true] {
             let mut plan = plan();
-            plan.add_policy(policy, is_restricted);
+            plan.add_policy(policy, is_restricted, true);
             assert_eq!(plan.policy.is_none(), is_restricted);
             assert_eq!(plan.words().contains(&"policy"), is_restricted);
         }

@@ -128,6 +128,18 @@ impl ClusterInventory {
             has_s3_client,
         })
     }
+
+    /// The buckets here that are no imports of the remote's buckets of the same names. A finished import does not
+    /// name its remote, so it counts as the remote's if its name is in `at_source`.
+    pub fn buckets_not_from(&self, remote: &str, at_source: &[String]) -> Vec<&str> {
+        let imported = self.imports.iter().filter(|import| match import.remote.as_str() {
+            "" => at_source.contains(&import.bucket),
+            name => name == remote && import.source_bucket == import.bucket,
+        });
+        let imported: BTreeSet<&str> = imported.map(|import| import.bucket.as_str()).collect();
+        let all = self.buckets.iter().map(String::as_str);
+        all.filter(|bucket| !imported.contains(bucket)).collect()
+    }
 }
 
 #[cfg(test)]

@@ -25,7 +25,8 @@ pub struct Planner<'a> {
     pub source: &'a StoreReader,
     /// The id of the remote's access key.
     pub key_id: &'a str,
-    /// `None`: the store is not MinIO.
+    pub is_minio: bool,
+    /// `None`: the store is not MinIO, or its admin API does not answer.
     pub minio: Option<&'a MinioAdmin>,
     pub usage: Option<&'a StoreUsage>,
     pub cluster: &'a ClusterInventory,
@@ -112,7 +113,7 @@ impl Planner<'_> {
         }
         let policy = self.source.subresource(&plan.bucket, "policy").await;
         if let Some(policy) = plan.unless_unreadable("policy", policy) {
-            plan.add_policy(&String::from_utf8_lossy(&policy), is_restricted);
+            plan.add_policy(&String::from_utf8_lossy(&policy), is_restricted, self.is_minio);
         }
     }
 
@@ -299,6 +300,13 @@ mod tests {
         ] {
             assert_eq!(action_for(bucket, "old", &cluster).ok(), action, "{bucket}");
         }
+        let cluster = ClusterInventory {
+            buckets: ["copying", "finished", "foreign", "taken"].map(String::from).into(),
+            ..cluster
+        };
+        let at_source = Vec::from_iter(cluster.buckets.iter().cloned());
+        assert_eq!(cluster.buckets_not_from("old", &at_source), ["foreign", "taken"]);
+        assert_eq!(cluster.buckets_not_from("old", &[]), ["finished", "foreign", "taken"]);
     }
 
     #[test]
