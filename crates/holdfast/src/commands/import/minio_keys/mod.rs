@@ -31,8 +31,9 @@ pub use policy::narrow_bucket_policy;
 /// Keys that are created at a time. Each creation waits for all nodes, and for seconds if one is down.
 const CREATIONS_MAX: usize = 8;
 
-const DIFFERENCES: &str = "a key may see more names of buckets and attributes of objects than in MinIO, and conditions on \
-                           encryption see a bucket's default; see \"What still differs\" in docs/operate/minio-keys.md";
+const DIFFERENCES: &str = "a key may see more names of buckets and attributes of objects than in MinIO, and \
+                           conditions on encryption see a bucket's default; see \"What still differs\" in \
+                           docs/operate/minio-keys.md";
 
 /// An export of MinIO, and the keys that it becomes.
 pub struct KeyImport {
