@@ -307,6 +307,8 @@ def _(op: str, name: str) -> None:
 @probe("finish_import", ".abandon")
 def _(op: str, name: str) -> None:
     ok("start_import", IMPORTED, bucket="abandoned")
+    harness.run(nodes.BINARY, "rb", "--force", "hf://abandoned", ok=(1,))
+    assert call("read_object", bucket="abandoned", key="key-0").content == b"there"
     assert "being imported" in call("delete_bucket", bucket="abandoned").text
     assert [call(op, {name: abandons}, bucket="abandoned").status_code for abandons in (False, True)] == [409, 200]
 

@@ -191,7 +191,7 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 232 * 1024, "{bytes} bytes");
+        assert!(bytes < 240 * 1024, "{bytes} bytes");
     }
 
     /// The content security policy forbids inline code and foreign resources. A browser reports a

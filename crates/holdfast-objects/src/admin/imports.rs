@@ -1,6 +1,7 @@
 //! Begins, steers and finishes imports (rules M4, M9). The caller must have checked that the client is an operator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::node::HandoverStage;
@@ -24,6 +25,7 @@ use crate::remotes::{self, BucketSource};
 
 const KEYS_MAX: usize = 1_000;
 const READS_AT_ONCE: usize = 16;
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ImportPhase {
@@ -73,10 +75,7 @@ pub async fn start(
             "add it with `holdfast remote set`",
         ));
     }
-    let versioning = versioning_at(backend, source).await.map_err(source_failed)?;
-    require_rights(backend, source, versioning == Versioning::Locked)
-        .await
-        .map_err(source_failed)?;
+    let versioning = examine(backend, source).await.map_err(source_failed)?;
     backend
         .client
         .create_bucket(IMPORT_BUCKET, CreateBucket::default())
@@ -111,6 +110,23 @@ pub async fn start(
     Ok(report(backend, &bucket).await?)
 }
 
+/// Asks for the source's versioning, and checks the rights of the remote's key. It retries for some seconds.
+async fn examine(backend: &Backend, source: &BucketSource) -> Result<Versioning, ImportError> {
+    let mut pause = Duration::from_millis(100);
+    loop {
+        let examined = async {
+            let versioning = versioning_at(backend, source).await?;
+            require_rights(backend, source, versioning == Versioning::Locked).await?;
+            Ok::<_, ImportError>(versioning)
+        };
+        match examined.await {
+            Err(error) if error.is_transient() && pause <= PAUSE_MAX => tokio::time::sleep(pause).await,
+            examined => return examined,
+        }
+        pause *= 2;
+    }
+}
+
 /// The imports of all buckets that have or had one.
 pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
     backend.require_node("imports")?;
@@ -127,7 +143,10 @@ pub async fn change(backend: &Backend, name: &str, change: &ImportChange) -> Req
     let mut bucket = importing(backend, name).await?;
     let held = ImportProgress::read(backend, bucket.settings.id).await?.deletions_held;
     if change.verify {
-        require_settled(backend)?;
+        // The fence must reach every member. For the rest, the verification waits by itself.
+        if backend.server.view().members.iter().any(|member| !member.up) {
+            require_settled(backend)?;
+        }
         bucket = fence(backend, &bucket, ImportState::Running).await?;
     }
     let edit = |orders: &mut ImportOrders| {

@@ -83,6 +83,11 @@ impl ImportError {
             if *status == StatusCode::TOO_MANY_REQUESTS || code == "SlowDown")
     }
 
+    /// Whether the request has probably not reached the store itself, or was throttled.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreachable(_)) || matches!(self.status().map(u16::from), Some(429 | 502..=504))
+    }
+
     pub(super) fn is_not_implemented(&self) -> bool {
         matches!(
             self.status(),
@@ -209,20 +214,14 @@ pub(crate) async fn require_rights(backend: &Backend, source: &BucketSource, has
             key: Some("holdfast-import-probe"),
             ..bucket_call(vec![(subresource, String::new())])
         };
-        match send(remotes::remote_request(backend, source, &call).await?)
-            .await
-            .map_err(|error| (error.status(), error))
-        {
-            Err((Some(StatusCode::FORBIDDEN), _)) => {
+        match send(remotes::remote_request(backend, source, &call).await?).await {
+            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
                 return Err(ImportError::Unsupported(format!(
                     "the remote's key lacks the right s3:{action}"
                 )));
             }
-            Err((status, error))
-                if !(status.is_some_and(|status| status.is_client_error()) || error.is_not_implemented()) =>
-            {
-                return Err(error);
-            }
+            Err(error) if error.is_transient() => return Err(error),
+            // SeaweedFS answers 500 for the tags of a missing key.
             _ => {}
         }
     }

@@ -239,7 +239,10 @@ pub(crate) async fn require_room_for_bucket(backend: &Backend, bucket: &Bucket, 
 /// have no quota. Also refuses a bucket whose source may have objects that are not here yet (rule M9).
 pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Bucket) -> BackendResult<()> {
     if bucket.settings.has_source() {
-        let message = "The bucket is being imported. End that first, with `holdfast import finish --abandon`.";
+        let name = &bucket.name;
+        let message = format!(
+            "The bucket is being imported. End that first, with `holdfast import finish --abandon --bucket {name}`."
+        );
         return Err(InvalidRequest.because(message).into());
     }
     if caller.manages_keys {

@@ -141,6 +141,10 @@ pub async fn run(command: RemoteCommand, json: bool) -> Result<(), Failure> {
                 secret_access_key: secret,
                 ca: ca.as_deref().map(policy_file::text).transpose()?,
             };
+            if ["status", "pause", "resume", "finish", "check", "help"].contains(&name.as_str()) {
+                let why = format!("`holdfast import {name}` is a command, so no remote can have this name");
+                return Err(Failure::usage(why, "choose another name, such as `old`"));
+            }
             let store = RemoteStore::new(&name, remote)?;
             print_warnings(store.try_key().await?.as_slice());
             let answer = client.set_remote(&name, &store.remote).await?;

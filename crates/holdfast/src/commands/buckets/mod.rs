@@ -138,7 +138,8 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
                 format!("destroy them with the bucket by `holdfast rb --all-versions hf://{name}`"),
             ));
         }
-        Err(failure) if rb.force && failure.kind != ErrorKind::Denied => {
+        // A bucket that is being imported answers InvalidRequest, and would refuse again after it was emptied.
+        Err(failure) if rb.force && failure.kind != ErrorKind::Denied && !failure.has_code("InvalidRequest") => {
             objects = remove_all(&s3, &rb.uri, |_| Ok(())).await?;
             s3.abort_uploads(name).await?;
             s3.delete_bucket(name).await?;

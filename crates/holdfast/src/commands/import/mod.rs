@@ -30,7 +30,11 @@ use crate::failure::Failure;
 /// serves the buckets meanwhile. Clients may move at any time before `holdfast import finish`.
 /// After an interruption, the same command continues.
 #[derive(Args, Debug)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    arg_required_else_help = true
+)]
 pub struct ImportArgs {
     #[command(subcommand)]
     command: Option<ImportCommand>,

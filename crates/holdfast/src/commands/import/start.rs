@@ -28,13 +28,18 @@ const BUCKETS_READ_AT_ONCE: usize = 8;
 const HIDDEN_KEYS: &str =
     "MinIO's listings can hide the key a/b while the key a exists. Name such keys with --also FILE.";
 
+/// Any name passes, so that the preview can say which ones Holdfast refuses.
+fn source_bucket(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(text.trim_end_matches('/').to_owned())
+}
+
 #[derive(Args, Debug)]
 pub struct BeginArgs {
     /// The store to import from, as named by `holdfast remote set`
     #[arg(required = true)]
     remote: Option<String>,
     /// Only this bucket; may be repeated
-    #[arg(long = "bucket", value_name = "BUCKET")]
+    #[arg(long = "bucket", value_name = "BUCKET", value_parser = source_bucket)]
     buckets: Vec<String>,
     /// Also import MinIO's users and service accounts, from the file of `mc admin cluster iam export`
     #[arg(long, value_name = "FILE")]

@@ -54,9 +54,13 @@ pub async fn run(args: StatusArgs, json: bool) -> Result<(), Failure> {
     }
     let running = select(&list, buckets)?;
     print(&mut out, &list, buckets)?;
-    let is_copied = |import: &ImportStatus| matches!(import.stage, ImportStage::Following | ImportStage::Verified);
+    let is_copied = |import: &ImportStatus| {
+        import.failure.is_none() && matches!(import.stage, ImportStage::Following | ImportStage::Verified)
+    };
     if !json && list.imports.is_empty() {
         note("No bucket is being imported. `holdfast import REMOTE` starts.");
+    } else if !json && running.iter().any(|import| import.failure.is_some()) {
+        note("While a source fails, clients get 503 for listings, and for keys that they have not written here.");
     } else if !json && !running.is_empty() && running.iter().all(is_copied) {
         note("When all clients have moved, run `holdfast import finish`.");
     }

@@ -34,7 +34,8 @@ const CHANGES_SHOWN_MAX: u64 = 10;
 
 /// Compare buckets with their source: versions, ids, dates, ETags, metadata, tags and locks
 ///
-/// It ends with 0 if the only differences are what clients wrote here, and else with 1.
+/// It ends with 0 if the only differences are what clients wrote here, and else with 1. Two things look like
+/// faults: a deletion here that left no delete marker, and a conflict that `finish` has accepted.
 #[derive(Args, Debug)]
 pub struct CheckArgs {
     /// The store that the buckets were imported from
@@ -121,11 +122,16 @@ pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
             faults += 1;
             continue;
         };
-        if imports
-            .imports
-            .iter()
-            .any(|import| import.bucket == *name && import.stage != ImportStage::Finished)
-        {
+        let import = imports.imports.iter().find(|import| import.bucket == *name);
+        if import.is_none() && args.buckets.is_empty() {
+            out.line(
+                format!("{name}: hf://{name} was not imported; compare it with --bucket"),
+                || json!({ "bucket": name, "kind": "missing_bucket" }),
+            )?;
+            faults += 1;
+            continue;
+        }
+        if import.is_some_and(|import| import.stage != ImportStage::Finished) {
             note(format_args!(
                 "note: hf://{name} is still being imported, so the source may answer for what is not copied yet"
             ));
