@@ -120,7 +120,12 @@ async fn resolve(
     };
     let shown = path.display();
     let exists = std::fs::symlink_metadata(format!("{name}:{}", uri.bucket)).is_ok();
-    let lookup = find_remote(name, s3, direct).await.map_err(|failure| {
+    // A path that exists must keep working without the REST port, as it did before there were remotes.
+    let lookup = match find_remote(name, s3, direct).await {
+        Err(failure) if exists => Ok(Lookup::Absent(failure)),
+        lookup => lookup,
+    };
+    let lookup = lookup.map_err(|failure| {
         let what = format!("{shown} may name a remote, which cannot be looked up: {}", failure.what);
         Failure::new(what, format!("{}; or write ./{shown} for a local path", failure.advice)).exit(failure.exit)
     })?;
@@ -178,13 +183,15 @@ async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Loo
     Err(error.into())
 }
 
-/// Whether a node has said that there is no such remote, that it lacks the route, or that the key is no operator.
+/// Whether the server has said that there is no such remote, that it lacks the route, as a gateway does, or that the key is
+/// no operator.
 fn is_definite(error: &Error) -> bool {
     let is_no_operator = NO_OPERATOR_MESSAGES
         .iter()
         .any(|start| error.message.starts_with(start));
     error.has_code("no_such_remote")
         || error.has_code("no_such_resource")
+        || error.has_code("not_implemented")
         || (error.has_code("denied") && is_no_operator)
 }
 
