@@ -113,7 +113,7 @@ function putIfChanged(place, ...content) {
 export async function show(main, { signal }) {
   const [failed, list] = [h("div", { class: "stack" }), h("div")];
   const none = h("div", { class: "sheet" }, empty("No bucket is being imported. To move in from MinIO or another S3 store, name that store and preview the import:",
-    command("holdfast remote set old https://minio.example.org --access-key admin --secret-key-file secret"),
+    command("holdfast remote set old MINIO_URL --access-key admin --secret-key-file secret"),
     command("holdfast import old --dry-run")));
   /** @type {Map<string, ReturnType<typeof section>>} */
   let sections = new Map();

@@ -141,7 +141,8 @@ impl SourceStatement<'_> {
             let is_named = self.has_action(pair.ours);
             match (self.denies(), self.subject) {
                 // A `Deny` of a named action holds even if MinIO decides its requests by other actions, too.
-                (true, _) => is_named || (!pair.theirs.is_empty() && theirs.all(|has| has)),
+                (true, _) if pair.theirs.is_empty() => is_named,
+                (true, _) => (is_named && self.json["NotAction"].is_null()) || theirs.all(|has| has),
                 (false, Subject::User(_)) => theirs.any(|has| has),
                 (false, Subject::Bucket) => is_named && theirs.any(|has| has),
             }
