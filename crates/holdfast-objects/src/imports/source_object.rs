@@ -102,6 +102,7 @@ impl Source<'_> {
     /// Describes a version, or the current one. `None`: the source has proved that there is no such object.
     pub(super) async fn head(self, key: &str, version_id: Option<&str>) -> ImportResult<Option<SourceObject>> {
         match self.send(&self.checksum_call(Method::HEAD, key, version_id)).await {
+            Ok(response) if self.is_other_version(version_id, &response) => Ok(None),
             Ok(response) => self.describe(key, version_id, response.headers()).await.map(Some),
             // The answer to a HEAD has no error code, so a get must tell what the status means.
             Err(error) if error.status().is_some_and(|status| status.is_client_error()) => {
@@ -130,6 +131,7 @@ impl Source<'_> {
     /// Begins to read a whole version. `None`: it is gone.
     pub(super) async fn get(self, key: &str, version_id: &str) -> ImportResult<Option<(SourceObject, Response)>> {
         match self.send(&self.checksum_call(Method::GET, key, Some(version_id))).await {
+            Ok(response) if self.is_other_version(Some(version_id), &response) => Ok(None),
             Ok(response) => {
                 let object = self.describe(key, Some(version_id), response.headers()).await?;
                 Ok(Some((object, response)))
@@ -159,6 +161,12 @@ impl Source<'_> {
         }
     }
 
+    /// MinIO also takes its ids in capitals and without hyphens, and policies must judge the one spelling of each (rule M5).
+    fn is_other_version(self, asked_id: Option<&str>, response: &Response) -> bool {
+        let told_id = value(response.headers(), "x-amz-version-id").filter(|id| self.has_versions && !id.is_empty());
+        asked_id.zip(told_id).is_some_and(|(asked, told)| asked != told)
+    }
+
     fn checksum_call<'k>(self, method: Method, key: &'k str, version_id: Option<&str>) -> SourceCall<'k> {
         let mut call = self.object_call(method, key, version_id);
         call.headers.push(("x-amz-checksum-mode", "ENABLED".to_owned()));
@@ -168,15 +176,6 @@ impl Source<'_> {
     async fn describe(self, key: &str, asked_id: Option<&str>, answer: &HeaderMap) -> ImportResult<SourceObject> {
         let lacks = |name| ImportError::BadAnswer(format!("describes an object without {name}"));
         let told_id = value(answer, "x-amz-version-id").filter(|id| self.has_versions && !id.is_empty());
-        // MinIO also takes its ids without their hyphens, and policies must judge the one spelling of each (rule M5).
-        if asked_id
-            .zip(told_id.as_deref())
-            .is_some_and(|(asked, told)| asked != told)
-        {
-            return Err(ImportError::BadAnswer(
-                "answers with another version than was asked for".into(),
-            ));
-        }
         let id = asked_id.or(told_id.as_deref()).unwrap_or("null").to_owned();
         let date_s = value(answer, LAST_MODIFIED).and_then(|date| parse_http_date(&date));
         let size = value(answer, CONTENT_LENGTH).and_then(|length| number(&length));

@@ -33,7 +33,7 @@ use crate::failure::Failure;
 #[command(
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
-    arg_required_else_help = true
+    override_usage = "holdfast import [OPTIONS] <REMOTE>\n       holdfast import <status|pause|resume|finish|check>"
 )]
 pub struct ImportArgs {
     #[command(subcommand)]
