@@ -188,7 +188,7 @@ impl S3Client {
         self.send_with(call, &[]).await
     }
 
-    /// Like [`Self::send`], with further headers whose names are not fixed, such as user metadata.
+    /// Like [`Self::send`], with extra headers whose names are known only at run time, such as `x-amz-meta-*`.
     pub(crate) async fn send_with(
         &self,
         mut call: S3Request<'_>,

@@ -92,7 +92,7 @@ fn same_parts(parts: &[u64], size: u64) -> Option<Vec<u64>> {
     (others.iter().all(fits) && (1..=KEPT_PART_BYTES_MAX).contains(last)).then(|| parts.to_vec())
 }
 
-/// The headers that give a copy the metadata and the tags of its source.
+/// The headers to send with the put, so that the new object gets the source object's metadata and tags.
 async fn kept_headers(source: &S3Client, from: &HfUri, response: &Response) -> Result<Vec<(String, String)>, Error> {
     let mut kept = Vec::new();
     let is_kept = |name: &str| KEPT_HEADERS.contains(&name) || name.starts_with("x-amz-meta-");

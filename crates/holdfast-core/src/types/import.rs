@@ -14,7 +14,7 @@ pub const LINE: Tick = Tick(1 << 55);
 /// The life of every imported dot. A low tick alone would also match the writes of a node whose clock shows 1970.
 const IMPORTED_LIFE: Life = Tick(LINE.0 - 1);
 
-/// The ticks of one millisecond at the source, which order the versions that have the same date.
+/// Each millisecond of Last-Modified at the source maps to this many ticks, so versions with equal dates can be ordered.
 const TICKS_PER_MS: u64 = 4_096;
 
 /// The latest date that has ticks of its own, in the year 2109. It leaves half of the ticks for raised ones.

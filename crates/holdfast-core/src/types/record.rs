@@ -371,7 +371,7 @@ mod tests {
         Put { copy: usize, knows: usize },
         /// The last write is done once more by a copy's node, after the one before was granted it and cut off.
         Again { copy: usize, knows: usize },
-        /// An import writes with this tick, and knows nothing.
+        /// An import writes a sibling with this tick and an empty causal context.
         Import { copy: usize, tick: u64 },
         /// One copy is merged into another.
         Merge { from: usize, to: usize },

@@ -102,7 +102,7 @@ impl Put {
         }
     }
 
-    /// Whether a copy from the bucket's source sends the write.
+    /// Whether the write comes from an import, and not from a client.
     #[must_use]
     pub const fn is_by_import(&self) -> bool {
         match &self.value {

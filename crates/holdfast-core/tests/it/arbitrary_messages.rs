@@ -355,7 +355,7 @@ fn announcement() -> BoxedStrategy<Announcement> {
         .boxed()
 }
 
-/// The writes of a copy, and those of others that share their encoding.
+/// Generates the put values that an import sends, and the clients' put values that have the same wire format.
 fn of_import() -> BoxedStrategy<PutValue> {
     let version = || any::<u128>().prop_map(VersionId);
     let value = prop_oneof![

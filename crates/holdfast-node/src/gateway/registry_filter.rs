@@ -93,7 +93,8 @@ pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
     (is_permitted && row.entry.row_key() == put.key.key).then_some(row)
 }
 
-/// By changing the source of a bucket, a gateway could have nodes sign reads of any bucket of a remote.
+/// Whether only nodes may write this registry row. A bucket's source is such a row: a gateway that could change it
+/// could make nodes sign requests for any bucket of a remote.
 fn is_nodes_row(row_key: &str) -> bool {
     let of_bucket = row_key.strip_prefix("s/bucket/").and_then(|rest| rest.split_once('/'));
     NODES_ROWS.iter().any(|rows| row_key.starts_with(rows)) || of_bucket.is_some_and(|(_, kind)| kind == SOURCE_KIND)

@@ -10,7 +10,7 @@ use reqwest::Client;
 use crate::http_client::{self, HttpError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Limits each pause of an answer. A whole request has no limit, because a body may have any size.
+/// The timeout of each read from the socket. A request has no total timeout, because a body may have any size.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]

@@ -68,7 +68,7 @@ pub(crate) struct KeyCopy<'a> {
     /// How many versions may still be removed.
     pub(crate) deletion_budget: &'a AtomicU64,
     pub(crate) bytes_read: &'a AtomicU64,
-    /// The turns that long bodies take.
+    /// Limits how many large bodies are downloaded from the source at once.
     pub(crate) large_bodies: &'a Semaphore,
 }
 
@@ -226,7 +226,7 @@ impl KeyCopy<'_> {
             .record)
     }
 
-    /// Counts it as a change if the homes differ. The read then begins a repair, which the next pass confirms (rule M4).
+    /// Reads a version's record, and counts a change if the replicas differ. The next pass confirms the read repair (rule M4).
     /// Homes that all hold a client's write may differ, because no copy matters there any more.
     async fn compared_record(self, version: VersionId, outcome: &mut CopyOutcome) -> ImportResult<Record> {
         let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;

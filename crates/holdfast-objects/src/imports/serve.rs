@@ -175,7 +175,7 @@ impl RecordRef<'_> {
             drop(self.spawn_copy(Inspected::One(summary.version), false));
         }
         let mut headers = theirs.stored_headers(can_lock)?;
-        // By this header, clients know that the ETag need not be the body's MD5.
+        // Without the encryption header, clients would verify the ETag of an SSE-KMS object as an MD5, and fail.
         let shown = theirs.encryption.iter().flat_map(Encryption::shown_headers);
         for (name, value) in shown.filter(|(name, _)| name == SSE_HEADER) {
             object_headers::set(&mut headers, &name, value);
@@ -202,7 +202,8 @@ impl RecordRef<'_> {
             if self.authority(&record) == ReadAuthority::Cluster {
                 return Ok(());
             }
-            // A round changes only a version that its majority holds (rule V8). A copy that changes nothing shows that.
+            // A Paxos round can change a version only if a majority of homes has it (rule V8). So we repeat the copy
+            // until it changes nothing, which means that a read quorum agrees.
             let is_for_round = self.version.is_some() && self.bucket.settings.versioning == Versioning::Locked;
             let inspected = Inspected::One(self.version.unwrap_or(record.version()));
             for _ in 0..COPIES_FOR_ROUND_MAX {

@@ -145,7 +145,7 @@ pub(crate) enum Verdict {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImportProgress {
-    /// The name of the node that runs the passes.
+    /// The name of the node to which the import job of this bucket is assigned.
     pub node: String,
     pub updated_ms: u64,
     pub passes: u64,

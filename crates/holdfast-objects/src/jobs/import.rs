@@ -32,7 +32,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// Between passes, an import rests three times as long as the last one took, within these bounds.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(3_600);
-/// So many small buckets do not flood the source with listings.
+/// The pause between passes grows by this for each import on the node, to limit the rate of listings at the source.
 const REST_FOR_EACH_IMPORT: Duration = Duration::from_millis(250);
 /// A failure that lasts this long is shown in the status of the cluster.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ pub(super) struct ImportPlan {
     orders: ImportOrders,
 }
 
-/// Of the bucket's row, only a change that makes homes refuse the running copies is a reason to begin again.
+/// A pass restarts when the orders or the bucket's fence change (rule M4). Other changes of the bucket do not affect it.
 impl PartialEq for ImportPlan {
     fn eq(&self, other: &Self) -> bool {
         let fence = |plan: &Self| (plan.bucket.settings.id, plan.bucket.versions.changed_in);
@@ -62,7 +62,7 @@ pub(super) struct ImportRun {
     plan: ImportPlan,
     progress: Option<ImportProgress>,
     pass: Option<RunningPass>,
-    /// Held while a pass runs.
+    /// The permit of the node's limit on concurrent passes. It is held while a pass runs.
     turn: Option<OwnedSemaphorePermit>,
     next_pass: Instant,
     failing_since: Option<Instant>,

@@ -73,7 +73,7 @@ impl ImportClients {
         world.wake(ClientIx(client), after_us);
     }
 
-    /// Lets a script take a step. The monitor lends it the true history meanwhile.
+    /// Resumes a script until it waits again. During that call, it can use the monitor's record of what really happened.
     fn resume(
         &self,
         script: &mut Script,

@@ -25,7 +25,7 @@ pub(super) fn key_of(settings: &BucketSettings, name: &str) -> ObjectKey {
     }
 }
 
-/// Fills the source, and changes it for as long as any bucket is being copied.
+/// Writes the first objects of the simulated source store, and keeps changing them while an import copies.
 pub(super) async fn keep_changing(player: &Player) {
     let ahead_ms = player.draw(|rng| *rng.pick(&[0, 10_000, 40_000, YEAR_MS, -YEAR_MS]));
     for _ in 0..40 {

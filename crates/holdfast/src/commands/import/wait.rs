@@ -16,7 +16,7 @@ use crate::terminal::progress::StatusBoard;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often progress is printed when standard error is not a terminal.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// Long enough for a node to restart.
+/// How long the command keeps polling a cluster that does not answer. A node can restart within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A board that is higher than the terminal cannot be redrawn.
 const BOARD_LINES_MAX: usize = 20;

@@ -49,7 +49,7 @@ pub struct Stores {
 impl Ends {
     pub async fn find(from: PathOrUri, to: PathOrUri, s3: &S3Args, direct: &DirectArgs) -> Result<Self, Failure> {
         let (from, from_remote) = resolve(from, false, s3, direct).await?;
-        // Only a download from the cluster could create a local path with a colon.
+        // A target such as `a:b` may be a new local path only in a download from the cluster, as in earlier releases.
         let may_be_new_path = matches!(from, PathOrUri::Uri(_)) && from_remote.is_none();
         let (to, to_remote) = resolve(to, may_be_new_path, s3, direct).await?;
         Ok(Self {

@@ -38,7 +38,7 @@ pub struct BucketCheck<'a> {
     pub source: &'a StoreReader,
     pub here: &'a StoreReader,
     pub bucket: &'a str,
-    /// When the bucket was created here.
+    /// When the bucket was created in this cluster. Versions with an earlier date cannot have been written by its clients.
     pub created_ms: u64,
     pub bodies: bool,
 }

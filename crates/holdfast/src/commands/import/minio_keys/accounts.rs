@@ -22,7 +22,7 @@ pub(super) struct KeyPlan {
     pub notes: BTreeSet<String>,
 }
 
-/// The rights of a user or a service account.
+/// The translated policy of a MinIO user or service account, and whether its key must be disabled.
 struct Rights {
     policy: String,
     /// It is disabled in MinIO, which needs no note.
