@@ -151,8 +151,6 @@ impl RunningNode {
     pub async fn start(config: RuntimeConfig, listener: Arc<TcpListener>) -> Result<Self, StartError> {
         let cluster = ClusterSpec::decode(&config.identity.layout).map_err(StartError::ClusterFile)?;
         let (me, now_ms) = (config.identity.node, unix_ms());
-        let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses.clone(), now_ms);
-        let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
         let keys = keys::NodeKeys::load(config.data.clone(), &config.identity)?;
         let completions = Arc::new(driver::StoreEvents::default());
         let (mut engine, had) = open_store(
@@ -161,6 +159,9 @@ impl RunningNode {
             config.disk_lost,
             completions.clone(),
         )?;
+        // The lock of the store comes first, because a node that is still stopping may write the same file.
+        let address_book = AddressBook::open(&config.data, me, &cluster.addresses, config.addresses.clone(), now_ms);
+        let address_book = Arc::new(address_book.map_err(StartError::Identity)?);
         let member_list = newest_members(&config.data, me, &cluster.layout, &engine)?;
         address_book.restore(&member_list.moves);
         address_book.set_members(&member_list.layout, &member_list.former);
