@@ -27,6 +27,7 @@ pub mod wire;
 
 // Layer: what an import copies.
 pub mod import;
+pub mod replication;
 
 // Layer: membership, or which nodes there are and which can be used.
 pub mod gossip;

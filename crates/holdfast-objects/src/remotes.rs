@@ -192,7 +192,7 @@ pub async fn delete(backend: &Backend, name: &str) -> RequestResult<()> {
         return Err(no_such_remote(name));
     }
     for bucket in client.buckets().await? {
-        if bucket.settings.has_source()
+        if bucket.settings.is_importing()
             && (source_of(client, bucket.settings.id).await?).is_some_and(|source| source.remote == name)
         {
             return Err(RequestError::refused(

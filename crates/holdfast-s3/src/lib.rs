@@ -28,6 +28,7 @@ pub mod limits;
 // Layer: objects and buckets.
 pub mod configuration;
 pub mod model;
+pub mod portable;
 
 // Layer: the request as it arrives.
 pub mod body;

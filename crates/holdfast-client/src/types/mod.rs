@@ -14,6 +14,7 @@
 //! - A new field of a request needs `skip_serializing_if`, because older servers refuse unknown fields.
 
 pub mod access;
+pub mod backups;
 pub mod buckets;
 pub mod cluster;
 pub mod events;
@@ -21,6 +22,7 @@ pub mod imports;
 pub mod layout;
 pub mod objects;
 pub mod repair;
+pub mod replication;
 pub mod ring;
 pub mod secrets;
 pub mod status;

@@ -85,9 +85,15 @@ impl BucketSettings {
         Copies::of(self.id, self.n)
     }
 
-    /// Whether an import still fills the bucket.
+    /// Whether an import, a restore or another cluster fills the bucket.
     #[must_use]
     pub const fn has_source(&self) -> bool {
+        !matches!(self.import, ImportState::Never | ImportState::Finished)
+    }
+
+    /// Whether the bucket's source is a remote, which answers for the keys that no client has written (rule M6).
+    #[must_use]
+    pub const fn is_importing(&self) -> bool {
         matches!(self.import, ImportState::Running)
     }
 

@@ -35,9 +35,14 @@ pub const ID_HEADER: &str = "holdfast-id";
 pub enum ImportState {
     #[default]
     Never = 0,
+    /// An import fills it from a remote, and clients use it meanwhile.
     Running = 1,
     /// The bucket has no source any more, but may hold imported versions.
     Finished = 2,
+    /// A restore fills it, and it refuses clients.
+    Restoring = 3,
+    /// Another cluster fills it, and clients only read it.
+    Replica = 4,
 }
 
 /// One write of a copy.
@@ -99,6 +104,12 @@ pub const fn imported_dot(actor: ActorId, tick: Tick) -> Dot {
 #[must_use]
 pub fn tick_of_date(date_ms: u64) -> Tick {
     Tick(date_ms.min(DATE_MS_MAX) * TICKS_PER_MS)
+}
+
+/// The inverse of [`tick_of_date`].
+#[must_use]
+pub const fn date_of_tick(tick: Tick) -> u64 {
+    tick.0 / TICKS_PER_MS
 }
 
 impl Dot {

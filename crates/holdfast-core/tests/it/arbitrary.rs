@@ -210,7 +210,13 @@ pub fn part() -> BoxedStrategy<PartRow> {
 }
 
 pub fn settings() -> BoxedStrategy<BucketSettings> {
-    let import = select(&[ImportState::Never, ImportState::Running, ImportState::Finished]);
+    let import = select(&[
+        ImportState::Never,
+        ImportState::Running,
+        ImportState::Finished,
+        ImportState::Restoring,
+        ImportState::Replica,
+    ]);
     (
         any::<u64>(),
         number(),

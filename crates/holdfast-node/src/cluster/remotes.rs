@@ -131,7 +131,7 @@ impl ClusterClient {
             // The bucket may be so new that this node has not heard of it.
             None => (self.buckets().await?.iter().map(|listed| listed.settings)).find(|listed| listed.id == bucket),
         };
-        if settings.is_some_and(|settings| settings.has_source())
+        if settings.is_some_and(|settings| settings.is_importing())
             && let Some(source) = self.bucket_source(bucket).await?
             && let Some(remote) = self.remote(&source.remote).await?
         {

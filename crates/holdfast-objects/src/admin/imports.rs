@@ -86,7 +86,7 @@ pub async fn start(
             let new = CreateBucket {
                 owner: caller.principal.clone(),
                 versioning,
-                has_source: true,
+                import: ImportState::Running,
                 ..CreateBucket::default()
             };
             create_bucket(backend, caller, name, new, None).await?.bucket
@@ -94,7 +94,7 @@ pub async fn start(
     };
     let id = bucket.settings.id;
     let known = remotes::source_of(&backend.client, id).await?;
-    if !bucket.settings.has_source() || known.as_ref().is_some_and(|known| known != source) {
+    if !bucket.settings.is_importing() || known.as_ref().is_some_and(|known| known != source) {
         return Err(conflict(
             "bucket_exists",
             format!("the bucket {name} exists, and only a new bucket can be imported into"),
@@ -133,7 +133,7 @@ pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
     let registry = backend.client.registry();
     let imported = registry
         .buckets()
-        .filter(|bucket| bucket.settings.import != ImportState::Never);
+        .filter(|bucket| matches!(bucket.settings.import, ImportState::Running | ImportState::Finished));
     let buckets: Vec<Arc<Bucket>> = imported.cloned().collect();
     let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
     Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)
@@ -205,7 +205,7 @@ pub async fn finish(
     let mut bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     let mut last = report(backend, &bucket).await?;
     match bucket.settings.import {
-        ImportState::Never => return Err(no_import(name)),
+        ImportState::Never | ImportState::Restoring | ImportState::Replica => return Err(no_import(name)),
         // An earlier attempt may have failed while it cleaned up.
         ImportState::Finished => {}
         ImportState::Running => {
@@ -284,7 +284,7 @@ async fn importing(backend: &Backend, name: &str) -> RequestResult<Arc<Bucket>> 
     backend.require_node("imports")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
-    if bucket.settings.has_source() {
+    if bucket.settings.is_importing() {
         Ok(bucket)
     } else {
         Err(no_import(name))
@@ -298,7 +298,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ImportRepor
         stage: ImportPhase::Finished,
         progress: ImportProgress::default(),
     };
-    if !bucket.settings.has_source() {
+    if !bucket.settings.is_importing() {
         return Ok(report);
     }
     let id = bucket.settings.id;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Conflict, Versioning};
+use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::{DefaultRetention, RetentionPeriod};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
@@ -108,7 +109,7 @@ impl VersioningChange {
 pub(super) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
-    if new.versioning.has_versions() || new.has_source {
+    if new.versioning.has_versions() || new.import != ImportState::Never {
         require_versions_level(backend)?;
     }
     Ok(())

@@ -99,7 +99,7 @@ pub(crate) fn is_at_source(sibling: &Sibling) -> bool {
 impl RecordRef<'_> {
     /// Reads the record that a client must see.
     pub(crate) async fn read_for_client(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
-        if self.bucket.settings.has_source() {
+        if self.bucket.settings.is_importing() {
             // The box keeps this rarely used future from enlarging the future of every read.
             return Box::pin(self.read_beside_source(r, bodies)).await;
         }
@@ -194,7 +194,7 @@ impl RecordRef<'_> {
 
     /// Copies the key, for a request whose outcome depends on a version that no client has written here.
     pub(crate) async fn copy_first(self) -> BackendResult<()> {
-        if !self.bucket.settings.has_source() {
+        if !self.bucket.settings.is_importing() {
             return Ok(());
         }
         Box::pin(async {

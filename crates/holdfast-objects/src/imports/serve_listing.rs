@@ -40,7 +40,7 @@ struct BothSides {
 
 /// One page for a client.
 pub(crate) async fn list_for_client(backend: &Backend, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
-    if !bucket.settings.has_source() {
+    if !bucket.settings.is_importing() {
         return Ok(backend.client.list(list).await?);
     }
     // The box keeps this rarely used future from enlarging the future of every listing.

@@ -79,7 +79,7 @@ struct RunningPass {
 }
 
 fn plan_of(registry: &Registry, bucket: &Arc<Bucket>) -> Option<ImportPlan> {
-    if !bucket.settings.has_source() {
+    if !bucket.settings.is_importing() {
         return None;
     }
     let orders = registry.setting(&bucket_setting_name(bucket.settings.id, ORDERS_SETTING));

@@ -374,7 +374,7 @@ impl Field for BucketSettings {
         let (id, version) = (Field::read(from)?, from.varint()?);
         let shards = from.varint_u16("number of index shards")?;
         let [n, r, w, tag] = from.array()?;
-        if tag & 3 > 2 || tag >> 4 > 2 {
+        if tag & 3 > 2 || tag >> 4 > 4 {
             return Err(DecodeError::BadTag {
                 what: "kind of quorum",
                 tag,
@@ -398,7 +398,9 @@ impl Field for BucketSettings {
             import: match tag >> 4 {
                 0 => ImportState::Never,
                 1 => ImportState::Running,
-                _ => ImportState::Finished,
+                2 => ImportState::Finished,
+                3 => ImportState::Restoring,
+                _ => ImportState::Replica,
             },
         })
     }

@@ -50,8 +50,8 @@ pub struct CreateBucket {
     pub versioning: Versioning,
     /// The retention of new versions. It needs object lock.
     pub default_retention: Option<DefaultRetention>,
-    /// An import fills it. A bucket that existed before could have tombstones, which would hide imported keys.
-    pub has_source: bool,
+    /// What fills it. A bucket that existed before could have tombstones, which would hide imported keys.
+    pub import: ImportState,
 }
 
 /// The outcome of creating a bucket.
@@ -282,11 +282,7 @@ impl CreateBucket {
                 sloppy: self.sloppy.unwrap_or(true) && !self.strict,
                 strict: self.strict,
                 versioning: self.versioning,
-                import: if self.has_source {
-                    ImportState::Running
-                } else {
-                    ImportState::Never
-                },
+                import: self.import,
             },
             owner: self.owner.clone(),
             created_ms: unix_ms(),
@@ -297,7 +293,7 @@ impl CreateBucket {
                 ownership: self.ownership.clone(),
                 ..BucketAccess::default()
             },
-            versions: if self.versioning.has_versions() || self.has_source {
+            versions: if self.versioning.has_versions() || self.import != ImportState::Never {
                 BucketVersions {
                     changed_in: 1,
                     default_retention: self.default_retention,
