@@ -334,6 +334,16 @@ impl From<OperationError> for Problem {
                 "upgrade and start all nodes, then try again",
             ),
             E::BucketTaken(_) => (StatusCode::CONFLICT, "bucket_taken", "choose another name"),
+            E::BucketRestoring(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "bucket_restoring",
+                "wait for the restore; if it was interrupted, run the same command again",
+            ),
+            E::BucketIsReplica(_) => (
+                StatusCode::CONFLICT,
+                "bucket_is_replica",
+                "write to the origin; promote the replica only if the origin is lost or retired",
+            ),
             E::WrongLength => (StatusCode::BAD_REQUEST, "bad_request", SEND_AGAIN),
             E::TooLarge { .. } | E::SourceTooLarge => {
                 (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "use a multipart upload")

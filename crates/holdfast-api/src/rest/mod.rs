@@ -262,6 +262,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("secrets"), _) => "secrets",
         (Some("webhooks"), _) => "webhooks",
         (Some("remotes"), _) => "remotes",
+        (Some("replicas"), _) => "replicas",
         (Some("encryption-keys"), _) => "encryption-keys",
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
@@ -417,6 +418,8 @@ fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::remotes::list))
         .routes(routes!(buckets::remotes::set, buckets::remotes::delete))
         .routes(routes!(buckets::remotes::key))
+        .routes(routes!(buckets::replicas::create))
+        .routes(routes!(buckets::replicas::promote))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

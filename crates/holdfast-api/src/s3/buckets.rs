@@ -1,12 +1,15 @@
 //! The handlers that list, create, describe and delete buckets.
 
 use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::buckets::ownership;
 use holdfast_objects::quotas::users::require_deletable;
+use holdfast_s3::encoding::headers;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::Unset;
 use holdfast_s3::operation::listings::BucketsQuery;
+use holdfast_s3::portable::REPLICA_PARAMETER;
 use holdfast_s3::response::{S3Response, buckets, empty};
 use http::StatusCode;
 
@@ -50,7 +53,13 @@ impl Call {
 
     pub(super) async fn head_bucket(&self) -> S3Result<S3Response> {
         let bucket = self.open(self.wanted()).await?.bucket;
-        Ok(buckets::head(&self.app.account, bucket.settings.strict))
+        let mut response = buckets::head(&self.app.account, bucket.settings.strict);
+        match bucket.settings.import {
+            ImportState::Replica => headers::set(response.headers_mut(), REPLICA_PARAMETER, "open"),
+            ImportState::Promoted => headers::set(response.headers_mut(), REPLICA_PARAMETER, "promoted"),
+            _ => {}
+        }
+        Ok(response)
     }
 
     pub(super) async fn bucket_location(&self) -> S3Result<S3Response> {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::status::Success;
 
 /// `read` gets and lists objects. `write` puts and deletes them. `admin` also creates and deletes the
-/// buckets, and changes their policies
+/// buckets, and changes their policies. `replicate` fills replicas from another cluster
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -16,6 +16,7 @@ pub enum RightName {
     Read,
     Write,
     Admin,
+    Replicate,
 }
 
 /// What an access key may do: either `policy` or `rights`

@@ -88,7 +88,10 @@ impl BucketSettings {
     /// Whether an import, a restore or another cluster fills the bucket.
     #[must_use]
     pub const fn has_source(&self) -> bool {
-        !matches!(self.import, ImportState::Never | ImportState::Finished)
+        matches!(
+            self.import,
+            ImportState::Running | ImportState::Restoring | ImportState::Replica
+        )
     }
 
     /// Whether the bucket's source is a remote, which answers for the keys that no client has written (rule M6).

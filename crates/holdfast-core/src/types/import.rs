@@ -43,6 +43,8 @@ pub enum ImportState {
     Restoring = 3,
     /// Another cluster fills it, and clients only read it.
     Replica = 4,
+    /// It was a replica. It has no source any more, and refuses its former origin.
+    Promoted = 5,
 }
 
 /// One write of a copy.

@@ -216,6 +216,7 @@ pub fn settings() -> BoxedStrategy<BucketSettings> {
         ImportState::Finished,
         ImportState::Restoring,
         ImportState::Replica,
+        ImportState::Promoted,
     ]);
     (
         any::<u64>(),

@@ -2,11 +2,13 @@
 //!
 //! An [`Authenticator`] turns credentials into a [`Caller`]. `rights.rs` judges what a caller wants to do
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
+//! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
 
 mod admin_token;
 mod admission;
 pub mod authentication;
 mod caller;
+mod filled_buckets;
 mod key_signatures;
 pub(crate) mod link_keys;
 pub(crate) mod open_object;

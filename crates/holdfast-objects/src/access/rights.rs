@@ -21,6 +21,7 @@ use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
 
+use super::filled_buckets::require_open;
 use super::strangers::is_for_strangers;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
@@ -149,6 +150,7 @@ impl Backend {
         bucket: &Bucket,
         wanted: WantedAction<'_>,
     ) -> BackendResult<()> {
+        require_open(bucket, wanted)?;
         if ruling == Ruling::OwnObjectsOnly {
             // The box keeps this rarely needed read from enlarging the future of every request.
             Box::pin(RecordRef::new(self, bucket, wanted.key).require_own_siblings(caller, wanted)).await?;
@@ -195,6 +197,7 @@ impl Backend {
             return Err(caller.refusal(name, bucket.as_deref(), first));
         }
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+        require_open(&bucket, wanted)?;
         let mut confined = Vec::with_capacity(keys.len());
         for (ruling, (key, ..)) in judged.into_iter().zip(keys) {
             let bucket = &bucket;

@@ -205,7 +205,9 @@ pub async fn finish(
     let mut bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     let mut last = report(backend, &bucket).await?;
     match bucket.settings.import {
-        ImportState::Never | ImportState::Restoring | ImportState::Replica => return Err(no_import(name)),
+        ImportState::Never | ImportState::Restoring | ImportState::Replica | ImportState::Promoted => {
+            return Err(no_import(name));
+        }
         // An earlier attempt may have failed while it cleaned up.
         ImportState::Finished => {}
         ImportState::Running => {

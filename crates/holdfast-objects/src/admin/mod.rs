@@ -3,5 +3,6 @@
 pub mod imports;
 pub mod keys;
 pub mod orphans;
+pub mod replicas;
 pub mod secrets;
 mod shared_keys;

@@ -12,6 +12,7 @@ pub(crate) mod remote_clients;
 mod upload_cache;
 pub(crate) mod usage_meters;
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use http::StatusCode;
+use parking_lot::Mutex;
 
 use crate::encryption::key_report::MasterKeyState;
 use crate::encryption::keyring::EncryptionKeys;
@@ -63,6 +65,8 @@ pub struct Backend {
     pub keyring: Arc<EncryptionKeys>,
     pub lost: LostObjects,
     pub imports: ImportActivity<Self>,
+    /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
+    pub(crate) replica_contacts: Mutex<HashMap<BucketId, u64>>,
     pub(crate) encrypted_uploads: EncryptedUploads,
     pub(crate) usage_meters: UsageMeters,
 }
@@ -79,6 +83,7 @@ impl Backend {
             lost: LostObjects::new(server.client().clone(), Arc::clone(&keyring)),
             keyring,
             imports: ImportActivity::default(),
+            replica_contacts: Mutex::default(),
             server: Box::new(server),
             body_idle_timeout: config.body_idle_timeout,
             fairness: Fairness::new(config.requests_max),

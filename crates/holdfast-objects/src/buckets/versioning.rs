@@ -42,6 +42,11 @@ pub async fn change_versioning(
 ) -> BackendResult<Arc<Bucket>> {
     let layout = backend.server.node().map(|node| node.layout());
     let apply = |row: &Bucket| {
+        // A request of the former origin must not lock a replica that was promoted while the request ran.
+        if (bucket.settings.import, row.settings.import) == (ImportState::Replica, ImportState::Promoted) {
+            let (state, fault) = (StateChange::Unchanged, WriteFault::SettingsChanged);
+            return Err(WriteError { state, fault }.into());
+        }
         // While the number of copies is changing, the bucket's row has the old number and the layout has both.
         let copies = layout
             .as_ref()

@@ -37,6 +37,10 @@ pub enum OperationError {
     /// The name is that of a bucket of another owner.
     #[error("the name {0} is taken, and all users share the names of buckets")]
     BucketTaken(String),
+    #[error("the bucket {0} is being restored, and serves no objects until `holdfast restore` has ended")]
+    BucketRestoring(String),
+    #[error("the bucket {0} is a replica, which is read-only until `holdfast replication promote {0}`")]
+    BucketIsReplica(String),
     #[error("the object {0} does not exist")]
     NoSuchKey(String),
     #[error("the object {key} has no version {version}")]

@@ -49,10 +49,10 @@ impl From<OperationError> for S3Error {
             E::TooLarge { bytes_max } => return Self::too_large(bytes_max),
             E::PreconditionFailed => return Self::precondition_failed(),
             // Clients take `BucketAlreadyOwnedByYou` for success.
-            E::BucketNotStrict(_) => InvalidBucketState,
+            E::BucketNotStrict(_) | E::BucketIsReplica(_) => InvalidBucketState,
             E::BucketTaken(_) => BucketAlreadyExists,
             E::Stalled => RequestTimeout,
-            E::ShuttingDown => ServiceUnavailable,
+            E::ShuttingDown | E::BucketRestoring(_) => ServiceUnavailable,
             E::SourceRange { .. } => InvalidArgument,
             E::NoParts => MalformedXML,
             E::PartOrder => InvalidPartOrder,

@@ -213,7 +213,7 @@ pub(crate) async fn forget_import(backend: &Backend, bucket: BucketId) -> Backen
     Ok(())
 }
 
-pub(super) async fn import_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
+pub(crate) async fn import_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
     let bucket = backend.client.bucket(IMPORT_BUCKET).await?;
     bucket.ok_or(OperationError::NoHiddenBucket(IMPORT_BUCKET))
 }
@@ -229,7 +229,7 @@ pub(super) async fn entry_keys(backend: &Backend, bucket: &Bucket, prefix: &str)
 }
 
 /// An entry that cannot be parsed counts as absent, which only repeats work.
-pub(super) async fn read_entry<T: DeserializeOwned>(
+pub(crate) async fn read_entry<T: DeserializeOwned>(
     backend: &Backend,
     bucket: &Bucket,
     key: &str,
@@ -242,7 +242,7 @@ pub(super) async fn read_entry<T: DeserializeOwned>(
     Ok(body.and_then(|(_, json)| serde_json::from_slice(json).ok()))
 }
 
-pub(super) async fn write_entry(
+pub(crate) async fn write_entry(
     backend: &Backend,
     bucket: &Bucket,
     key: &str,

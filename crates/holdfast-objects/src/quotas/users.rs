@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
 use holdfast_s3::configuration::quota::Quota;
@@ -240,9 +241,12 @@ pub(crate) async fn require_room_for_bucket(backend: &Backend, bucket: &Bucket, 
 pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Bucket) -> BackendResult<()> {
     if bucket.settings.has_source() {
         let name = &bucket.name;
-        let message = format!(
-            "The bucket is being imported. End that first, with `holdfast import finish --abandon --bucket {name}`."
-        );
+        let (state, command) = match bucket.settings.import {
+            ImportState::Replica => ("a replica", "replication promote"),
+            ImportState::Restoring => ("being restored", "restore --abandon --bucket"),
+            _ => ("being imported", "import finish --abandon --bucket"),
+        };
+        let message = format!("The bucket is {state}. End that first, with `holdfast {command} {name}`.");
         return Err(InvalidRequest.because(message).into());
     }
     if caller.manages_keys {

@@ -148,7 +148,7 @@ pub fn action_of(operation: &'static str) -> &'static str {
 }
 
 /// Whether the resource of an action is an object, and not a bucket.
-pub(super) fn is_on_object(action: &str) -> bool {
+pub fn is_on_object(action: &str) -> bool {
     action.contains("Object") && !action.contains("Bucket")
         || matches!(
             action,

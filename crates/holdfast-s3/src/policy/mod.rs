@@ -43,7 +43,7 @@ use crate::policy::principal::Principal;
 use crate::policy::review::Findings;
 use crate::signature::SignatureFacts;
 
-pub use actions::{action_of, judged_action, plain_action};
+pub use actions::{action_of, is_on_object, judged_action, plain_action};
 pub use pattern::RequestSteps;
 
 /// A policy is public if its networks together have more IPv4 addresses than four of the size /8.
@@ -162,6 +162,8 @@ struct Statement {
     principals: Element<Principal>,
     /// Every known action that the statement's patterns match, sorted.
     actions: Element<&'static str>,
+    /// One of its actions begins with `s3:Replicate`, so it does not cover replication by a wildcard alone.
+    names_replication: bool,
     resources: Element<Pattern>,
     conditions: Vec<Condition>,
 }
@@ -257,6 +259,12 @@ impl AccessPolicy {
             return Permission::Denied;
         }
         greatest.unwrap_or(Permission::Unstated)
+    }
+
+    /// Whether a statement that names the replication actions allows the request. It ignores every `Deny`.
+    pub fn allows_replication(&self, request: &PolicyRequest<'_>) -> bool {
+        let budget = Budget::default();
+        (self.allowing(request)).any(|statement| statement.names_replication && statement.applies(request, &budget))
     }
 
     /// Whether the policy allows something to strangers, from almost any address.

@@ -97,6 +97,7 @@ struct StatementReader<'a> {
     denies: bool,
     /// The statement also covers actions or resources that Holdfast does not have.
     reaches_beyond: bool,
+    names_replication: bool,
     findings: &'a mut Findings,
 }
 
@@ -121,6 +122,7 @@ impl<'a> StatementReader<'a> {
             has_variables,
             denies: effect == Permission::Denied,
             reaches_beyond: false,
+            names_replication: false,
             findings,
         };
         let principals = reader.principals()?;
@@ -134,6 +136,7 @@ impl<'a> StatementReader<'a> {
             effect,
             principals,
             actions,
+            names_replication: reader.names_replication,
             resources: reader.resources(is_only_s3)?,
             conditions: reader.conditions(is_only_s3)?,
         };
@@ -201,6 +204,7 @@ impl<'a> StatementReader<'a> {
         for text in texts(value)? {
             let lower = text.to_ascii_lowercase();
             is_only_s3 &= lower.starts_with("s3:");
+            self.names_replication |= !is_negated && lower.starts_with("s3:replicate");
             let pattern = wildcards(&lower)?;
             let matches = |name: &str| pattern.matches(name, &PolicyRequest::default(), &Budget::default());
             let count_before = listed.len();

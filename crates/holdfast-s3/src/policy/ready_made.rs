@@ -14,6 +14,8 @@ pub enum KeyRight {
     Write,
     /// Everything, also creating and deleting the buckets and changing their policies.
     Admin,
+    /// Fill replicas from another cluster. It reads no body, and changes no other bucket.
+    Replicate,
 }
 
 /// What an access key may do.
@@ -35,7 +37,7 @@ impl KeyScope {
             return Err(S3Error::invalid_argument(
                 "rights",
                 "",
-                "must name read, write or admin",
+                "must name read, write, admin or replicate",
             ));
         }
         if has(KeyRight::Admin) && !self.prefix.is_empty() {
@@ -44,6 +46,10 @@ impl KeyScope {
                 &self.prefix,
                 "cannot limit admin, which may change the bucket's policy",
             ));
+        }
+        if has(KeyRight::Replicate) && !self.prefix.is_empty() {
+            let why = "cannot limit replicate; limit the rule of the replicated bucket instead";
+            return Err(S3Error::invalid_argument("prefix", &self.prefix, why));
         }
         let mut buckets = self
             .buckets
@@ -95,7 +101,13 @@ impl KeyScope {
             ));
         }
         if has(KeyRight::Admin) {
-            statements = vec![allow(&["s3:*"], &[buckets, objects].concat())];
+            statements = vec![allow(&["s3:*"], &[&buckets[..], &objects].concat())];
+        }
+        if has(KeyRight::Replicate) {
+            statements.extend([
+                allow(&["s3:ListBucket", "s3:ListBucketVersions"], &buckets),
+                allow(&["s3:ReplicateObject", "s3:ReplicateDelete"], &objects),
+            ]);
         }
         // A `Deny`, so that it also ends what the policies of buckets allow to the key.
         statements.extend(self.until_s.map(|until_s| {

@@ -20,7 +20,7 @@ pub(crate) fn policy_of(wanted: KeyRights, backend: &Backend) -> ApiResult<Optio
     if wanted.rights.is_none() && (wanted.buckets.is_some() || wanted.prefix.is_some() || wanted.until.is_some()) {
         return Err(Problem::bad_request(
             "`buckets`, `prefix` and `until` need `rights`",
-            "add `rights` with read, write or admin, or send only `policy`",
+            "add `rights` with read, write, admin or replicate, or send only `policy`",
         ));
     }
     if wanted.buckets.as_ref().is_some_and(Vec::is_empty) {
@@ -59,6 +59,7 @@ const fn right(name: RightName) -> KeyRight {
         RightName::Read => KeyRight::Read,
         RightName::Write => KeyRight::Write,
         RightName::Admin => KeyRight::Admin,
+        RightName::Replicate => KeyRight::Replicate,
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod imports;
 pub(super) mod ownership;
 pub(super) mod policy;
 pub(super) mod remotes;
+pub(super) mod replicas;
 pub(super) mod versioning;
 pub(super) mod webhooks;
 
@@ -90,6 +91,36 @@ pub(crate) struct NewSettings {
     /// `sloppy`, and `r` or `w` below a majority
     #[param(inline)]
     mode: Option<BucketMode>,
+}
+
+impl NewSettings {
+    fn require_name(&self, in_path: &str) -> ApiResult<()> {
+        if self.name.as_ref().is_some_and(|name| name != in_path) {
+            return Err(Problem::bad_request(
+                "the body names another bucket than the path",
+                "name the bucket only in the path",
+            ));
+        }
+        Ok(())
+    }
+
+    fn validated(&self, name: &str, caller: &Caller) -> ApiResult<CreateBucket> {
+        let new = CreateBucket {
+            owner: caller.principal.clone(),
+            n: self.n,
+            r: self.r,
+            w: self.w,
+            conflict: match self.conflict {
+                None | Some(ConflictJson::Newest) => bucket::Conflict::Newest,
+                Some(ConflictJson::Siblings) => bucket::Conflict::Siblings,
+            },
+            sloppy: self.sloppy,
+            strict: self.mode == Some(BucketMode::Strict),
+            ..CreateBucket::default()
+        };
+        create_bucket_request::validate(name, &new)?;
+        Ok(new)
+    }
 }
 
 /// The schema of a bucket's settings with `name` required, for requests whose path names no bucket.
@@ -201,13 +232,8 @@ pub(crate) async fn create(
     body: Body,
 ) -> ApiResult {
     let in_body: NewSettings = document(body).await?;
-    let named = [&in_body.name, &in_query.name];
-    if named.into_iter().flatten().any(|other| *other != name) {
-        return Err(Problem::bad_request(
-            "the body names another bucket than the path",
-            "name the bucket only in the path",
-        ));
-    }
+    in_body.require_name(&name)?;
+    in_query.require_name(&name)?;
     let settings = NewSettings {
         name: Some(name),
         n: in_query.n.or(in_body.n),
@@ -239,22 +265,8 @@ pub(crate) async fn create_named(
 }
 
 async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) -> ApiResult {
-    let name = settings.name.unwrap_or_default();
-    let conflict = match settings.conflict {
-        None | Some(ConflictJson::Newest) => bucket::Conflict::Newest,
-        Some(ConflictJson::Siblings) => bucket::Conflict::Siblings,
-    };
-    let new = CreateBucket {
-        owner: caller.principal.clone(),
-        n: settings.n,
-        r: settings.r,
-        w: settings.w,
-        conflict,
-        sloppy: settings.sloppy,
-        strict: settings.mode == Some(BucketMode::Strict),
-        ..CreateBucket::default()
-    };
-    create_bucket_request::validate(&name, &new)?;
+    let name = settings.name.clone().unwrap_or_default();
+    let new = settings.validated(&name, caller)?;
     let created = create_bucket(&app.backend, caller, &name, new, None).await?;
     let size = app.backend.client.cluster_size().await.ok();
     let response = SortedJson(BucketMade {

@@ -7,4 +7,5 @@ mod cluster;
 mod imports;
 mod objects;
 mod remotes;
+mod replicas;
 pub(super) mod versions;

@@ -374,7 +374,7 @@ impl Field for BucketSettings {
         let (id, version) = (Field::read(from)?, from.varint()?);
         let shards = from.varint_u16("number of index shards")?;
         let [n, r, w, tag] = from.array()?;
-        if tag & 3 > 2 || tag >> 4 > 4 {
+        if tag & 3 > 2 || tag >> 4 > 5 {
             return Err(DecodeError::BadTag {
                 what: "kind of quorum",
                 tag,
@@ -400,7 +400,8 @@ impl Field for BucketSettings {
                 1 => ImportState::Running,
                 2 => ImportState::Finished,
                 3 => ImportState::Restoring,
-                _ => ImportState::Replica,
+                4 => ImportState::Replica,
+                _ => ImportState::Promoted,
             },
         })
     }

@@ -27,6 +27,8 @@ enum RightArg {
     ReadWrite,
     /// Everything in the buckets: also create them, delete them and change their policies
     Admin,
+    /// Fill replicas from another cluster. No other right includes this one
+    Replicate,
 }
 
 impl RightArg {
@@ -36,6 +38,7 @@ impl RightArg {
             Self::Write => &[RightName::Write],
             Self::ReadWrite => &[RightName::Read, RightName::Write],
             Self::Admin => &[RightName::Admin],
+            Self::Replicate => &[RightName::Replicate],
         }
     }
 }

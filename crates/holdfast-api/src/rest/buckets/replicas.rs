@@ -1,0 +1,78 @@
+//! Replicas: create and promote them.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use holdfast_client::types::replication::{ReplicaBucket, ReplicationList};
+use holdfast_client::types::status::Success;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_objects::admin::replicas::{self, ReplicaReport};
+
+use super::{InBucket, NewSettings};
+use crate::http::document;
+use crate::json::SortedJson;
+use crate::problem::ApiResult;
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotThisNode, WriteFaults};
+use crate::rest::{App, By};
+use crate::validation::create_bucket_request;
+
+pub(super) fn replica_json(report: ReplicaReport) -> ReplicaBucket {
+    ReplicaBucket {
+        bucket: report.bucket,
+        origin: report.origin,
+        last_contact_ms: report.last_contact_ms,
+        is_promoted: report.is_promoted,
+    }
+}
+
+fn list_of(report: ReplicaReport) -> SortedJson<ReplicationList> {
+    SortedJson(ReplicationList {
+        status: Success::Success,
+        buckets: Vec::new(),
+        replicas: vec![replica_json(report)],
+    })
+}
+
+/// Create a replica
+///
+/// Another cluster fills this bucket, and clients only read it. It gets the versioning and the object lock of its
+/// origin. It is 409 if the bucket exists, unless it is a replica already.
+#[utoipa::path(
+    put, path = "/v1/replicas/{bucket}", operation_id = "create_replica", tag = "replication", params(InBucket),
+    request_body(content = Option<NewSettings>, description = "Settings of the bucket. It cannot be strict"),
+    responses(
+        (status = 200, description = "The replica", body = ReplicationList),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn create(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<ReplicationList>> {
+    caller.require_operator()?;
+    let settings: NewSettings = document(body).await?;
+    settings.require_name(&bucket)?;
+    let new = settings.validated(&bucket, &caller)?;
+    Ok(list_of(replicas::create(&app.backend, &caller, &bucket, new).await?))
+}
+
+/// Promote a replica
+///
+/// The bucket takes clients' writes from now on, and refuses its origin for good. Its lifecycle rules begin to act.
+#[utoipa::path(
+    post, path = "/v1/replicas/{bucket}/promote", operation_id = "promote_replica", tag = "replication", params(InBucket),
+    responses(
+        (status = 200, description = "The promoted replica", body = ReplicationList),
+        BadRequest, NoSuchBucket, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn promote(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+) -> ApiResult<SortedJson<ReplicationList>> {
+    caller.require_operator()?;
+    create_bucket_request::validate(&bucket, &CreateBucket::default())?;
+    Ok(list_of(replicas::promote(&app.backend, &bucket).await?))
+}

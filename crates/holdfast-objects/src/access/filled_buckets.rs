@@ -1,0 +1,68 @@
+//! Keeps clients out of the buckets that a restore or another cluster fills, and decides who may fill a replica.
+//!
+//! **Invariant**: only the root key, and a key whose own policy names the replication actions, can write versions with
+//! dates and locks of their choice. Only operators set such policies. A wildcard such as `s3:*`, a missing policy, a
+//! bucket policy and an ACL do not suffice, because applications have those.
+
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::import::ImportState;
+use holdfast_s3::policy::{PolicyHolder, PolicyRequest, is_on_object};
+
+use super::{Caller, WantedAction};
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError};
+
+/// Refuses what a client may do by its rights, but not in the bucket's present state.
+pub(super) fn require_open(bucket: &Bucket, wanted: WantedAction<'_>) -> BackendResult<()> {
+    let is_read = || wanted.action.starts_with("Get") || wanted.action.starts_with("List");
+    // `HeadBucket` has the action of a listing, but no scope.
+    let is_about_objects = || is_on_object(wanted.action) || wanted.listing.is_some();
+    let changes_versioning = || {
+        matches!(
+            wanted.action,
+            "PutBucketVersioning" | "PutBucketObjectLockConfiguration"
+        )
+    };
+    match bucket.settings.import {
+        ImportState::Restoring if is_about_objects() || changes_versioning() => {
+            Err(OperationError::BucketRestoring(bucket.name.clone()))
+        }
+        ImportState::Replica if (is_about_objects() && !is_read()) || changes_versioning() => {
+            Err(OperationError::BucketIsReplica(bucket.name.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Backend {
+    /// Refuses a client that may not replicate. The wanted action is `ReplicateObject` or `ReplicateDelete`.
+    pub(crate) fn require_replicator(
+        &self,
+        caller: &Caller,
+        name: &str,
+        bucket: Option<&Bucket>,
+        wanted: WantedAction<'_>,
+    ) -> BackendResult<()> {
+        self.authorize(caller, name, bucket, wanted)?;
+        let resource = wanted.resource(name);
+        let request = PolicyRequest {
+            cluster_id: self.cluster_id(),
+            region: &self.region,
+            ..caller.request(wanted, &resource)
+        };
+        let names_it = |text: &Arc<str>| {
+            let policy = self.policies.get(text, PolicyHolder::AccessKey);
+            policy.is_ok_and(|policy| policy.allows_replication(&request))
+        };
+        if caller.manages_keys || caller.policies.iter().flatten().any(names_it) {
+            return Ok(());
+        }
+        Err(OperationError::Denied(format!(
+            "{}, because its own policy does not name that action; make a key with `holdfast key create NAME --rights \
+             replicate --bucket {name}`",
+            caller.denied(name, wanted)
+        )))
+    }
+}

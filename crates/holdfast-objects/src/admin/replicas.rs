@@ -1,0 +1,282 @@
+//! Creates and promotes replicas, and admits the cluster that fills one (rule M12). Except for [`ReplicaAccess`], the
+//! caller must have checked that the client is an operator.
+//!
+//! **Invariants.** A replica belongs to the first origin that reaches it. Once it is promoted, homes refuse every write
+//! of that origin, including those of requests that began earlier (rule M4).
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::import::ImportState;
+use holdfast_core::wire::request::ReadFault;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
+use holdfast_s3::portable::ReplicaOrigin;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tracing::{info, warn};
+
+use super::imports::fence;
+use crate::access::{Caller, WantedAction};
+use crate::backend::Backend;
+use crate::buckets::ownership::create_bucket;
+use crate::buckets::versioning::{VersioningChange, change_versioning, require_versions_level};
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::hidden_buckets::IMPORT_BUCKET;
+use crate::imports::state::{forget_import, import_bucket, read_entry, write_entry};
+
+/// The setting of a bucket that holds its [`OriginBinding`].
+const ORIGIN_SETTING: &str = "replica-origin";
+/// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
+const CONTACT_INTERVAL_MS: u64 = 10_000;
+const READS_AT_ONCE: usize = 16;
+/// An origin's id and bucket name are stored in the registry, so their length is limited.
+const ORIGIN_TEXT_BYTES_MAX: usize = 255;
+
+#[derive(Debug)]
+pub struct ReplicaReport {
+    pub bucket: String,
+    /// The name of the bucket that fills it. `None` until that one has made contact.
+    pub origin: Option<String>,
+    pub last_contact_ms: Option<u64>,
+    pub is_promoted: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OriginBinding {
+    id: String,
+    bucket: String,
+}
+
+impl OriginBinding {
+    fn parse(stored: &str) -> BackendResult<Self> {
+        Ok(serde_json::from_str(stored).map_err(|_| ReadFault::Damaged)?)
+    }
+
+    async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
+        let name = bucket_setting_name(bucket, ORIGIN_SETTING);
+        let stored = backend.client.setting(&name).await?;
+        stored.as_deref().map(Self::parse).transpose()
+    }
+}
+
+fn contact_key(bucket: BucketId) -> String {
+    format!("{bucket}/contact")
+}
+
+/// Creates a bucket that only another cluster can write to. Repeating it changes nothing.
+pub async fn create(backend: &Backend, caller: &Caller, name: &str, new: CreateBucket) -> RequestResult<ReplicaReport> {
+    backend.require_node("replicas")?;
+    if new.strict {
+        return Err(RequestError::bad_request(
+            "a replica cannot be strict, because it lags behind its origin",
+            "choose the mode available",
+        ));
+    }
+    require_versions_level(backend)?;
+    let notes = backend.client.create_bucket(IMPORT_BUCKET, CreateBucket::default());
+    notes.await?;
+    let new = CreateBucket {
+        import: ImportState::Replica,
+        ..new
+    };
+    let outcome = create_bucket(backend, caller, name, new, None).await?;
+    if outcome.bucket.settings.import != ImportState::Replica {
+        return Err(RequestError::refused(
+            StatusCode::CONFLICT,
+            "bucket_exists",
+            format!("the bucket {name} exists, and only a new bucket can be a replica"),
+            "choose another name, or delete that bucket first",
+        ));
+    }
+    Ok(report(backend, &outcome.bucket).await?)
+}
+
+/// All replicas, promoted ones too, sorted by name.
+pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicaReport>> {
+    backend.require_node("replicas")?;
+    let registry = backend.client.registry();
+    let replicas = registry.buckets().filter(|bucket| is_or_was_replica(bucket));
+    let mut buckets: Vec<Arc<Bucket>> = replicas.cloned().collect();
+    buckets.sort_by(|one, other| one.name.cmp(&other.name));
+    let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
+    Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)
+}
+
+/// Opens a replica to clients' writes, and closes it to its origin for good. Repeating it changes nothing.
+pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaReport> {
+    backend.require_node("replicas")?;
+    let bucket = backend.client.read_bucket(name).await?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    if !is_or_was_replica(&bucket) {
+        return Err(RequestError::refused(
+            StatusCode::CONFLICT,
+            "no_replica",
+            format!("the bucket {name} is not a replica"),
+            "run this on the cluster that has the replica; `holdfast replication status` lists them",
+        ));
+    }
+    let last = report(backend, &bucket).await?;
+    fence(backend, &bucket, ImportState::Promoted).await?;
+    if !last.is_promoted {
+        info!(bucket = name, origin = last.origin, "a replica has been promoted");
+    }
+    // The promotion holds without this cleanup, so a cluster that has just lost members must not report a failure.
+    if let Err(error) = forget_import(backend, bucket.settings.id).await {
+        warn!(bucket = name, %error, "notes of a replica's unfinished parts remain; promote it again to delete them");
+    }
+    Ok(ReplicaReport {
+        is_promoted: true,
+        ..last
+    })
+}
+
+const fn is_or_was_replica(bucket: &Bucket) -> bool {
+    matches!(bucket.settings.import, ImportState::Replica | ImportState::Promoted)
+}
+
+async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaReport> {
+    let (id, is_promoted) = (bucket.settings.id, bucket.settings.import == ImportState::Promoted);
+    let origin = OriginBinding::read(backend, id).await?.map(|origin| origin.bucket);
+    let mut last_contact_ms = None;
+    if origin.is_some() && !is_promoted {
+        // An unreadable time must not keep an operator from promoting the replica.
+        let read = read_entry(backend, &*import_bucket(backend).await?, &contact_key(id)).await;
+        last_contact_ms = read.unwrap_or_default();
+    }
+    Ok(ReplicaReport {
+        bucket: bucket.name.clone(),
+        origin,
+        last_contact_ms,
+        is_promoted,
+    })
+}
+
+/// A replica, opened by a client that may replicate into it.
+pub struct ReplicaAccess<'a> {
+    backend: &'a Backend,
+    caller: &'a Caller,
+    pub bucket: Arc<Bucket>,
+}
+
+impl<'a> ReplicaAccess<'a> {
+    /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
+    pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
+        let bucket = backend.unjudged_bucket(caller, name).await?;
+        let wanted = WantedAction::on_object("ReplicateObject", "*");
+        backend.require_replicator(caller, name, bucket.as_deref(), wanted)?;
+        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+        require_replica(&bucket)?;
+        Ok(Self {
+            backend,
+            caller,
+            bucket,
+        })
+    }
+
+    /// Refuses a client that may not list all versions.
+    pub fn require_listing(&self) -> BackendResult<()> {
+        let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
+        (self.backend.authorize(self.caller, &bucket.name, Some(bucket), wanted)).map(drop)
+    }
+
+    /// Refuses a write of this key that the client may not make. As in AWS, a delete marker counts as a deletion.
+    pub fn require_write(&self, key: &str, deletes: bool) -> BackendResult<()> {
+        let action = if deletes { "ReplicateDelete" } else { "ReplicateObject" };
+        let (bucket, wanted) = (&*self.bucket, WantedAction::on_object(action, key));
+        (self.backend).require_replicator(self.caller, &bucket.name, Some(bucket), wanted)
+    }
+
+    /// Refuses a second origin, and gives the replica the versioning and the object lock that its origin has.
+    pub async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<()> {
+        let bound = self.bind(origin).await?;
+        if bound.id != origin.id {
+            return Err(wrong_state(format!(
+                "The replica {} belongs to another origin, a bucket named {}. Make a new replica with `holdfast mb \
+                 --replica`.",
+                self.bucket.name, bound.bucket
+            )));
+        }
+        let versioning = self.bucket.settings.versioning;
+        if (origin.has_versions && !versioning.has_versions()) || (origin.has_lock && versioning != Versioning::Locked)
+        {
+            let change = VersioningChange {
+                enabled: Some(true),
+                locks: origin.has_lock,
+                default_retention: None,
+            };
+            self.bucket = change_versioning(self.backend, &self.bucket, change).await?;
+        }
+        self.note_contact().await;
+        Ok(())
+    }
+
+    /// Returns the origin that the replica belongs to, which is this one if it had none.
+    async fn bind(&self, origin: &ReplicaOrigin) -> BackendResult<OriginBinding> {
+        let id = self.bucket.settings.id;
+        if let Some(bound) = OriginBinding::read(self.backend, id).await? {
+            return Ok(bound);
+        }
+        let is_plain = |text: &String| {
+            (1..=ORIGIN_TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        if !is_plain(&origin.id) || !is_plain(&origin.bucket) {
+            let message =
+                format!("An origin's id and bucket must have 1 to {ORIGIN_TEXT_BYTES_MAX} visible ASCII characters.");
+            return Err(InvalidArgument.because(message).into());
+        }
+        let new = OriginBinding {
+            id: origin.id.clone(),
+            bucket: origin.bucket.clone(),
+        };
+        let text = Arc::<str>::from(serde_json::to_string(&new).unwrap_or_default());
+        let first = |old: Option<&Arc<str>>| Some(Arc::clone(old.unwrap_or(&text)));
+        let name = bucket_setting_name(id, ORIGIN_SETTING);
+        let stored = self.backend.client.change_setting(&name, first).await?;
+        OriginBinding::parse(&stored.unwrap_or(text))
+    }
+
+    /// Stores the time of this contact. A failure is ignored, because the time only informs operators.
+    pub async fn note_contact(&self) {
+        let (backend, id, now_ms) = (self.backend, self.bucket.settings.id, unix_ms());
+        {
+            let mut noted = backend.replica_contacts.lock();
+            noted.retain(|_, at_ms| at_ms.abs_diff(now_ms) < CONTACT_INTERVAL_MS);
+            if noted.contains_key(&id) {
+                return;
+            }
+            noted.insert(id, now_ms);
+        }
+        if let Ok(entries) = import_bucket(backend).await {
+            let _ = write_entry(backend, &entries, &contact_key(id), &now_ms).await;
+        }
+    }
+
+    /// Refuses a request whose replica was promoted while it ran, so that the origin learns why its writes failed.
+    pub async fn require_unpromoted(&self) -> BackendResult<()> {
+        let now = self.backend.client.bucket(&self.bucket.name).await?;
+        now.map_or(Ok(()), |bucket| require_replica(&bucket))
+    }
+}
+
+fn require_replica(bucket: &Bucket) -> BackendResult<()> {
+    let name = &bucket.name;
+    match bucket.settings.import {
+        ImportState::Replica => Ok(()),
+        ImportState::Promoted => Err(wrong_state(format!(
+            "The replica {name} has been promoted, and refuses its former origin. Move the clients to it, and turn the \
+             replication off."
+        ))),
+        _ => Err(wrong_state(format!(
+            "The bucket {name} is not a replica. Make one with `holdfast mb --replica`."
+        ))),
+    }
+}
+
+fn wrong_state(message: String) -> OperationError {
+    InvalidBucketState.because(message).into()
+}
