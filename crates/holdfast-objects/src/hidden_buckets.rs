@@ -6,7 +6,9 @@ pub const SIDE_BUCKET: &str = "_beside";
 pub const QUEUE_BUCKET: &str = "_events";
 /// Holds the progress of imports.
 pub const IMPORT_BUCKET: &str = "_imports";
+/// Holds the keys that wait to be replicated, and the progress of each replication.
+pub const REPLICATION_BUCKET: &str = "_replication";
 
 pub fn is_hidden(bucket: &str) -> bool {
-    matches!(bucket, SIDE_BUCKET | QUEUE_BUCKET | IMPORT_BUCKET)
+    matches!(bucket, SIDE_BUCKET | QUEUE_BUCKET | IMPORT_BUCKET | REPLICATION_BUCKET)
 }

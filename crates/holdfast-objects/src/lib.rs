@@ -26,9 +26,10 @@ pub mod attributes;
 pub mod encryption;
 pub mod ingest;
 
-// Layer: walking buckets, and the objects whose chunks are gone.
+// Layer: walking buckets, stored queues, and the objects whose chunks are gone.
 pub mod listing;
 pub mod lost_objects;
+mod queues;
 
 // Layer: the state that all requests and jobs share.
 pub mod backend;
@@ -54,6 +55,9 @@ pub mod operations;
 
 // Layer: the past of versioned buckets.
 pub mod history;
+
+// Layer: sending buckets to other stores.
+pub mod replication;
 
 // Layer: what operators ask for, and what nodes do unasked.
 pub mod admin;

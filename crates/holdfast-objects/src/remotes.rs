@@ -13,6 +13,7 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_node::clock::unix_s;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, ReadSignature, SourceRead};
+use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::error::ErrorCode::{InvalidRequest, ServiceUnavailable};
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
@@ -183,7 +184,7 @@ pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult
     Ok(remote.address)
 }
 
-/// Deletes a remote that no import uses.
+/// Deletes a remote that no import and no replication rule uses.
 pub async fn delete(backend: &Backend, name: &str) -> RequestResult<()> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
@@ -200,6 +201,14 @@ pub async fn delete(backend: &Backend, name: &str) -> RequestResult<()> {
                 "remote_in_use",
                 format!("the import into the bucket {} uses the remote {name}", bucket.name),
                 "end it first with `holdfast import finish`",
+            ));
+        }
+        if (backend.rules_of::<ReplicationRules>(&bucket).await?).is_some_and(|rules| rules.remote == name) {
+            return Err(RequestError::refused(
+                StatusCode::CONFLICT,
+                "remote_in_use",
+                format!("the bucket {} is replicated to the remote {name}", bucket.name),
+                "remove the bucket's replication rules first",
             ));
         }
     }

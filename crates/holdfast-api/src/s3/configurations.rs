@@ -1,8 +1,10 @@
 //! Reads and changes the configurations of a bucket, and finds the CORS rules for a request.
 
 use holdfast_objects::events::rules::prepare_event_rules;
+use holdfast_objects::replication::rules::change_replication;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::cors::CorsRules;
+use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::configurations::ConfigurationOperation;
 use holdfast_s3::response::{S3Response, empty};
@@ -33,7 +35,11 @@ impl Call {
             }
             ConfigurationOperation::Delete => (None, empty(StatusCode::NO_CONTENT)),
         };
-        backend.set_configuration(bucket, kind, document.as_deref()).await?;
+        if kind.name == REPLICATION.name {
+            change_replication(backend, &self.caller, bucket, document.as_deref()).await?;
+        } else {
+            backend.set_configuration(bucket, kind, document.as_deref()).await?;
+        }
         Ok(response)
     }
 }

@@ -20,6 +20,8 @@ pub const REMOTE_ADDRESSES: &str = "remote/";
 /// The beginning of the setting that holds a [`Remote`]. It repeats the address, so that a node never sends a
 /// new key's signature to an old address.
 pub const REMOTE_SECRETS: &str = "secret/remote/";
+/// The beginning of the setting that holds the orders of a replicated bucket. The bucket's id follows.
+pub const REPLICATION_ORDERS: &str = "replication/";
 /// The setting of a bucket that holds its [`BucketSource`].
 pub(crate) const SOURCE_KIND: &str = "source";
 

@@ -12,6 +12,7 @@ use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use holdfast_core::wire::request::{Answer, PageEntry, Put, PutValue, Request};
+use holdfast_s3::configuration::replication::REPLICATION;
 
 use crate::cluster::remotes::SOURCE_KIND;
 use crate::cluster::secret_fingerprint;
@@ -20,7 +21,14 @@ const SECRET_ROWS: &str = "s/secret/";
 /// A gateway reads this setting as a fingerprint, and so notices when the root key is replaced.
 const ROOT_KEY_ROW: &str = "s/secret/root-key";
 /// Beginnings of rows that only nodes write. By the others, a gateway could undo a revocation, or redirect a remote.
-const NODES_ROWS: [&str; 5] = [SECRET_ROWS, "s/token-key", "s/replaced/", "s/signed-out/", "s/remote/"];
+const NODES_ROWS: [&str; 6] = [
+    SECRET_ROWS,
+    "s/token-key",
+    "s/replaced/",
+    "s/signed-out/",
+    "s/remote/",
+    "s/replication/",
+];
 
 pub(crate) fn concerns_registry(request: &Request) -> bool {
     named_buckets(request).any(|id| id == SYSTEM_BUCKET)
@@ -93,11 +101,12 @@ pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
     (is_permitted && row.entry.row_key() == put.key.key).then_some(row)
 }
 
-/// Whether only nodes may write this registry row. A bucket's source is such a row: a gateway that could change it
-/// could make nodes sign requests for any bucket of a remote.
+/// Whether only nodes may write this registry row. A bucket's source and its replication rules are such rows: a
+/// gateway that could change them could make nodes sign requests for any bucket of a remote.
 fn is_nodes_row(row_key: &str) -> bool {
     let of_bucket = row_key.strip_prefix("s/bucket/").and_then(|rest| rest.split_once('/'));
-    NODES_ROWS.iter().any(|rows| row_key.starts_with(rows)) || of_bucket.is_some_and(|(_, kind)| kind == SOURCE_KIND)
+    NODES_ROWS.iter().any(|rows| row_key.starts_with(rows))
+        || of_bucket.is_some_and(|(_, kind)| [SOURCE_KIND, REPLICATION.name].contains(&kind))
 }
 
 #[cfg(test)]
@@ -105,7 +114,7 @@ mod tests {
     use holdfast_core::registry::{bucket_setting_name, setting_row_key};
 
     use super::*;
-    use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS};
+    use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 
     #[test]
     fn a_gateway_reads_remotes_without_their_secrets_and_changes_none() {
@@ -117,6 +126,11 @@ mod tests {
         assert_eq!(may_read_and_write(format!("{REMOTE_ADDRESSES}old")), (true, false));
         assert_eq!(
             may_read_and_write(BucketSource::setting_name(BucketId(7))),
+            (true, false)
+        );
+        assert_eq!(may_read_and_write(format!("{REPLICATION_ORDERS}7")), (true, false));
+        assert_eq!(
+            may_read_and_write(bucket_setting_name(BucketId(7), REPLICATION.name)),
             (true, false)
         );
         assert_eq!(

@@ -19,8 +19,8 @@ mod tests;
 pub use encryption::shown_encryption;
 pub(crate) use encryption::{KeyRecipe, KeySource, Seal, is_of_encryption};
 pub use lock::{lock_of, retention_of, s3_lock};
-pub(crate) use queue::EventMessage;
 pub use queue::{BucketBacklog, WebhookBacklog};
+pub(crate) use queue::{ChangeKind, EventMessage, QueuedChange};
 pub(crate) use side_lines::SideLines;
 
 use holdfast_core::types::amendment::AmendedHeader;

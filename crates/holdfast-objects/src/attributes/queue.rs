@@ -1,4 +1,4 @@
-//! The entries of the event queue. Each is an empty object with one header, so that one listing reads many.
+//! The entries of the queues. Each is an empty object with one header, so that one listing reads many.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,29 @@ use super::Attribute;
 /// The JSON document that a webhook receives.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct EventMessage(pub(crate) String);
+
+/// A write that waits to be replicated.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct QueuedChange {
+    /// Empty if the entry cannot be parsed.
+    pub(crate) key: String,
+    pub(crate) kind: ChangeKind,
+    /// The tick of the write, or a lower one if its outcome is unknown.
+    pub(crate) tick: u64,
+}
+
+/// A text is a version id as clients see it.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ChangeKind {
+    #[default]
+    Put,
+    /// A delete marker, or the deletion of an object in a bucket without versioning.
+    Deletion,
+    Removal(String),
+    /// Tags, ACL or lock have changed.
+    Amendment(String),
+}
 
 /// The events that wait for one webhook.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -43,6 +66,19 @@ impl Attribute for EventMessage {
 
 impl Attribute for WebhookBacklog {
     const HEADER: &'static str = "holdfast-backlog";
+
+    fn decode(text: Option<&str>) -> Self {
+        text.and_then(|json| serde_json::from_str(json).ok())
+            .unwrap_or_default()
+    }
+
+    fn encode(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+impl Attribute for QueuedChange {
+    const HEADER: &'static str = "holdfast-change";
 
     fn decode(text: Option<&str>) -> Self {
         text.and_then(|json| serde_json::from_str(json).ok())

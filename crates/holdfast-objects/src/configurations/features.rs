@@ -7,6 +7,7 @@ use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::replication::REPLICATION;
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -21,6 +22,8 @@ pub enum BucketFeature {
     Events = 8,
     /// The tags of an object were changed after its put.
     ChangedTags = 16,
+    /// Setting it also fences off earlier writes, which would not be queued.
+    Replication = 32,
     /// An operator has turned on unsigned writes. Unlike the others, this bit can be cleared again.
     UnsignedWrites = 128,
 }
@@ -32,6 +35,7 @@ impl BucketFeature {
             (ENCRYPTION, Self::Encryption),
             (QUOTA, Self::Quota),
             (NOTIFICATION, Self::Events),
+            (REPLICATION, Self::Replication),
         ];
         all.into_iter()
             .find_map(|(its, feature)| (its.name == kind.name).then_some(feature))

@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 
 use holdfast_core::wire::request::{PutValue, WantedBodies};
 
-use super::{QueuedEvent, event_queue, queue_entry, write_queue};
+use super::QueuedEvent;
 use crate::attributes::{Attributes, BucketBacklog, WebhookBacklog};
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::hidden_buckets::QUEUE_BUCKET;
+use crate::queues::{hidden_bucket, queue_entry, write_queue};
 use crate::records::RecordRef;
 
 /// With these two bounds the result fits the 16 KiB of an object's headers.
@@ -65,7 +67,7 @@ fn backlog_key(webhook: &str) -> String {
 pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &WebhookBacklog) -> BackendResult<()> {
     let key = backlog_key(webhook);
     if backlog.buckets.is_empty() {
-        return write_queue(backend, &key, PutValue::Deletion).await;
+        return write_queue(&backend.client, QUEUE_BUCKET, &key, PutValue::Deletion).await;
     }
     let mut largest = Vec::from_iter(backlog.buckets.clone());
     largest.sort_by_key(|(_, bucket)| std::cmp::Reverse(bucket.waiting));
@@ -75,12 +77,15 @@ pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &
         failure: backlog.failure.clone(),
     };
 
-    write_queue(backend, &key, queue_entry(&stored)).await
+    write_queue(&backend.client, QUEUE_BUCKET, &key, queue_entry(&stored)).await
 }
 
 /// The late events of a webhook, as last counted.
 pub async fn published_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
-    let (queue, key) = (event_queue(backend).await?, backlog_key(webhook));
+    let (queue, key) = (
+        hidden_bucket(&backend.client, QUEUE_BUCKET).await?,
+        backlog_key(webhook),
+    );
     let got = RecordRef::new(backend, &queue, &key)
         .read(None, WantedBodies::None)
         .await?;

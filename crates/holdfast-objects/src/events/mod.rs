@@ -9,15 +9,11 @@ pub mod backlog;
 pub mod rules;
 pub mod webhooks;
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use futures_util::future::try_join_all;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::record::Sibling;
-use holdfast_core::wire::request::{PutValue, ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_core::wire::request::PutValue;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::unique_id;
@@ -28,13 +24,14 @@ use holdfast_s3::error::ErrorCode::SlowDown;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::access::Caller;
-use crate::attributes::{self, Attribute, Attributes, EventMessage};
+use crate::attributes::{Attributes, EventMessage};
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
-use crate::error::{BackendResult, OperationError};
+use crate::error::BackendResult;
 use crate::hidden_buckets::QUEUE_BUCKET;
 use crate::listing::{page_of_keys, visible_in};
-use crate::records::{RecordRef, WriteOptions, is_shown};
+use crate::queues::{hidden_bucket, queue_entry, queue_position, unqueued, write_queue};
+use crate::records::is_shown;
 use crate::version_names::sibling_name;
 use rules::sends_minio_form;
 
@@ -46,11 +43,6 @@ pub struct QueuedEvent {
     pub message: String,
 }
 
-/// A queue key that sorts before the keys of all events queued for the webhook from `at_ms` on.
-pub(crate) fn queue_position(webhook: &str, at_ms: u64) -> String {
-    format!("{webhook}/{at_ms:015}")
-}
-
 /// Must have succeeded before the first webhook is stored.
 pub(crate) async fn prepare_event_queue(backend: &Backend) -> BackendResult<()> {
     backend
@@ -58,11 +50,6 @@ pub(crate) async fn prepare_event_queue(backend: &Backend) -> BackendResult<()> 
         .create_bucket(QUEUE_BUCKET, CreateBucket::default())
         .await?;
     Ok(())
-}
-
-async fn event_queue(backend: &Backend) -> BackendResult<Arc<Bucket>> {
-    let queue = backend.client.bucket(QUEUE_BUCKET).await?;
-    queue.ok_or(OperationError::NoHiddenBucket(QUEUE_BUCKET))
 }
 
 /// A page of a webhook's events, and the key after which the next one begins.
@@ -73,7 +60,7 @@ pub async fn queued_events(
 ) -> BackendResult<(Vec<QueuedEvent>, Option<String>)> {
     let page = page_of_keys(
         &backend.client,
-        &*event_queue(backend).await?,
+        &*hidden_bucket(&backend.client, QUEUE_BUCKET).await?,
         &format!("{webhook}/"),
         after,
     )
@@ -91,24 +78,7 @@ pub async fn queued_events(
 }
 
 pub(crate) async fn forget_event(backend: &Backend, event: &QueuedEvent) -> BackendResult<()> {
-    write_queue(backend, &event.key, PutValue::Deletion).await
-}
-
-async fn write_queue(backend: &Backend, key: &str, value: PutValue) -> BackendResult<()> {
-    let queue = event_queue(backend).await?;
-    RecordRef::new(backend, &queue, key)
-        .write(value, WriteOptions::default())
-        .await
-        .map(drop)
-}
-
-/// An empty object that has only this attribute.
-fn queue_entry(value: &impl Attribute) -> PutValue {
-    PutValue::Object {
-        etag: format!("{:032X}", unique_id()),
-        headers: attributes::alone(value),
-        body: StoredBody::Inline(Bytes::new()),
-    }
+    write_queue(&backend.client, QUEUE_BUCKET, &event.key, PutValue::Deletion).await
 }
 
 /// Queues the events of one object.
@@ -179,15 +149,7 @@ impl ObjectEvents<'_> {
             }
             try_join_all(queued).await.map(drop)
         });
-        // The object may have changed even if its event was not queued, so the outcome is reported as unknown.
-        queue_all.await.map_err(|error| {
-            let fault = fault_of_queueing(error);
-            WriteError {
-                state: StateChange::Unknown,
-                fault,
-            }
-            .into()
-        })
+        queue_all.await.map_err(unqueued)
     }
 
     async fn queue(
@@ -231,24 +193,6 @@ impl ObjectEvents<'_> {
             sequence: tick.0,
         });
         let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));
-        write_queue(backend, &key, queue_entry(&EventMessage(message))).await
-    }
-}
-
-/// The event could not be queued, or its rules could not be read. The client learns the cause as that of its write.
-fn fault_of_queueing(error: OperationError) -> WriteFault {
-    match error {
-        OperationError::Write(error) => error.fault,
-        OperationError::Read(ReadFault::Unavailable { needed, reached, down }) => {
-            WriteFault::Unavailable { needed, reached, down }
-        }
-        OperationError::Read(ReadFault::TimedOut { needed, answered }) => WriteFault::TimedOut {
-            needed,
-            synced: answered,
-        },
-        OperationError::Read(ReadFault::Overloaded) => WriteFault::Overloaded,
-        OperationError::Read(ReadFault::Damaged) => WriteFault::Damaged,
-        // For example, the bucket of the queue is not visible here yet. A retry can succeed.
-        _ => WriteFault::Overloaded,
+        write_queue(&backend.client, QUEUE_BUCKET, &key, queue_entry(&EventMessage(message))).await
     }
 }

@@ -30,7 +30,8 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::events::backlog::publish_backlog;
 use crate::events::webhooks::{self, WEBHOOKS_SETTING, WebhookError, WebhookSender};
-use crate::events::{QueuedEvent, forget_event, queue_position, queued_events};
+use crate::events::{QueuedEvent, forget_event, queued_events};
+use crate::queues::queue_position;
 
 /// Writers do not notify this node, so it polls.
 const POLL_EVERY: Duration = Duration::from_millis(500);

@@ -109,6 +109,8 @@ impl ObjectRef<'_> {
             self.check_acl(caller, &acl).await?;
             // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.
             if side.as_ref().is_some_and(|side| side.value_of::<Acl>(sibling) == acl) {
+                // An earlier attempt may have failed before it queued the key.
+                self.unjudged().queue_side_change(sibling).await?;
                 return Ok(sibling_name(version, sibling));
             }
             self.events().require_room(EventName::PUT_ACL).await?;
@@ -117,6 +119,9 @@ impl ObjectRef<'_> {
                 None => self.amend((version, sibling), Change::Acl(acl.encode()), false).await?,
             };
             if is_set {
+                if writes_lines(self.bucket) {
+                    self.unjudged().queue_side_change(sibling).await?;
+                }
                 self.events()
                     .announce_sibling(EventName::PUT_ACL, version, sibling)
                     .await?;

@@ -108,6 +108,7 @@ impl ObjectRef<'_> {
             let got = self.record(None, WantedBodies::None).await?;
             let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
             if side.set(self.backend, &got.record, sibling, tags).await? {
+                self.unjudged().queue_side_change(sibling).await?;
                 return Ok(FoundObject::new(&got, sibling));
             }
         }

@@ -2,9 +2,10 @@
 //!
 //! Nothing here judges a client, charges a quota or queues an event. The modules that do so need records
 //! themselves, and `operations` puts the steps together. `side_records.rs` has the changed tags and ACLs of buckets
-//! that do not amend their objects yet.
+//! that do not amend their objects yet. `replication_queue.rs` stands here so that no write can bypass it.
 
 mod body_key;
+mod replication_queue;
 pub(crate) mod side_records;
 
 use holdfast_core::types::amendment::Amendment;
@@ -158,6 +159,11 @@ impl<'a> RecordRef<'a> {
             PutValue::Object { .. } | PutValue::Amendment(_) => SampledOperation::Put,
             _ => SampledOperation::Delete,
         };
+        let mut replicated = None;
+        if self.may_be_replicated() {
+            // The boxes keep replication from enlarging the future of every write.
+            replicated = Some(Box::pin(self.begin_replicated(&value)).await?);
+        }
         let put = Put {
             settings: self.bucket.settings,
             key: self.object_key(),
@@ -170,7 +176,11 @@ impl<'a> RecordRef<'a> {
         let samples = &self.backend.samples;
         let sample = samples.begin();
         let outcome = self.backend.client.put(options.request, put).await;
-        let outcome = outcome.map_err(|error| self.write_failed(error))?;
+        let outcome = outcome.map_err(|error| self.write_failed(error));
+        if let Some(replicated) = replicated {
+            Box::pin(replicated.end(self, &outcome)).await?;
+        }
+        let outcome = outcome?;
         if let Some(started) = sample {
             samples.record_write(started, operation, (self.bucket, self.key), &outcome);
         }

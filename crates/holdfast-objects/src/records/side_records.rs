@@ -25,9 +25,10 @@ use holdfast_node::random::random_u128;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::tags::Tags;
+use holdfast_s3::model::versions::VersionName;
 
 use super::{RecordRef, WriteOptions};
-use crate::attributes::{Attributes, MutableAttribute, SideLines};
+use crate::attributes::{Attributes, ChangeKind, MutableAttribute, SideLines};
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
@@ -197,6 +198,12 @@ impl RecordRef<'_> {
             side.etag = Some(sibling.content.etag.clone());
         }
         Ok(side)
+    }
+
+    /// Queues the key for replication after its side record was changed. Only a null version has one.
+    pub(crate) async fn queue_side_change(self, sibling: &Sibling) -> BackendResult<()> {
+        let kind = ChangeKind::Amendment(VersionName::NULL.to_string());
+        self.queue_stored(kind, sibling.dot.tick).await
     }
 
     /// Removes the lines of siblings that are gone. A failure only wastes some bytes.

@@ -10,6 +10,7 @@ pub mod lifecycle;
 mod mistakes;
 pub mod notification;
 pub mod quota;
+pub mod replication;
 pub mod tags;
 pub mod website;
 
@@ -23,7 +24,7 @@ use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::CONFIGURATION_BYTES_MAX;
 pub(crate) use json::JsonForm;
 
-pub const KINDS: [&ConfigurationKind; 7] = [
+pub const KINDS: [&ConfigurationKind; 8] = [
     cors::CORS,
     website::WEBSITE,
     tags::BUCKET_TAGS,
@@ -31,6 +32,7 @@ pub const KINDS: [&ConfigurationKind; 7] = [
     encryption::ENCRYPTION,
     notification::NOTIFICATION,
     quota::QUOTA,
+    replication::REPLICATION,
 ];
 
 /// The parsed form of one kind of configuration.

@@ -100,7 +100,6 @@ pub enum Unset {
     Empty(&'static str, &'static str),
     /// An error: its code, and what the bucket lacks.
     Missing(ErrorCode, &'static str),
-    Deleted,
     /// A put has asked for what holds anyway.
     Unchanged,
 }

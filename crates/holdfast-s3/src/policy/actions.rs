@@ -89,6 +89,7 @@ const ACTIONS_OF_OTHER_NAME: &[(&str, &str)] = &[
     ("PutBucketLifecycleConfiguration", "PutLifecycleConfiguration"),
     ("DeleteBucketLifecycle", "PutLifecycleConfiguration"),
     ("DeleteBucketOwnershipControls", "PutBucketOwnershipControls"),
+    ("PutBucketReplication", "PutReplicationConfiguration"),
     ("DeleteBucketReplication", "PutReplicationConfiguration"),
     ("DeleteBucketTagging", "PutBucketTagging"),
     ("GetBucketAnalyticsConfiguration", "GetAnalyticsConfiguration"),

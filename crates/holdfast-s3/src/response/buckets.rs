@@ -88,7 +88,6 @@ pub fn unset(bucket: &str, answer: Unset) -> S3Result<S3Response> {
             .because(format!("The bucket has no {what}."))
             .with("BucketName", bucket)),
         Unset::Unchanged => Ok(empty(StatusCode::OK)),
-        Unset::Deleted => Ok(empty(StatusCode::NO_CONTENT)),
     }
 }
 

@@ -9,8 +9,10 @@ use holdfast_client::types::words::one_of;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::events::rules::prepare_event_rules;
+use holdfast_objects::replication::rules::change_replication;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::website::WEBSITE;
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
 use serde::Deserialize;
@@ -65,6 +67,19 @@ pub(crate) fn document_of(kind: &ConfigurationKind, given: Value) -> ApiResult<S
         Value::String(text) => kind.document_of(&text)?,
         value => kind.document_of(&value.to_string())?,
     })
+}
+
+async fn store(
+    app: &RestState,
+    caller: &Caller,
+    bucket: &Bucket,
+    kind: &ConfigurationKind,
+    document: Option<&str>,
+) -> ApiResult<()> {
+    if kind.name == REPLICATION.name {
+        return Ok(change_replication(&app.backend, caller, bucket, document).await?);
+    }
+    Ok(app.backend.set_configuration(bucket, kind, document).await?)
 }
 
 fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Option<&str>) -> ConfigurationAnswer {
@@ -137,7 +152,7 @@ pub(crate) async fn replace(
     let stored = document_of(kind, new.configuration)?;
     app.backend.check_named_key(kind, &stored).await?;
     prepare_event_rules(&app.backend, &bucket, kind, &stored, true).await?;
-    app.backend.set_configuration(&bucket, kind, Some(&stored)).await?;
+    store(&app, &caller, &bucket, kind, Some(&stored)).await?;
     answer(&app, &bucket, kind, Some(&stored))
 }
 
@@ -159,6 +174,6 @@ pub(crate) async fn remove(
     let kind = kind.to_change(&caller)?;
     let wanted = WantedAction::on_bucket(kind.delete_action);
     let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    app.backend.set_configuration(&bucket, kind, None).await?;
+    store(&app, &caller, &bucket, kind, None).await?;
     answer(&app, &bucket, kind, None)
 }

@@ -8,4 +8,5 @@ mod imports;
 mod objects;
 mod remotes;
 mod replicas;
+mod replication;
 pub(super) mod versions;

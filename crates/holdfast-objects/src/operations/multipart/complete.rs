@@ -14,7 +14,7 @@ use holdfast_s3::model::checksum::{Checksum, ChecksumType, HEADER_PREFIX, Upload
 use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
 use holdfast_s3::model::object_headers;
 
-use crate::attributes::Attributes;
+use crate::attributes::{Attributes, ChangeKind};
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
 use crate::operations::encryption::UnlockedUpload;
@@ -180,8 +180,13 @@ impl ObjectRef<'_> {
             self.finish_lock(headers).await?;
         }
         let record = self.unjudged();
+        let replicated = (record.may_be_replicated()).then(|| record.unqueued_write(ChangeKind::Put));
         let outcome = self.backend.client.complete_upload(id, record.upload(step)).await;
-        outcome.map_err(|error| record.write_failed(error))
+        let outcome = outcome.map_err(|error| record.write_failed(error));
+        if let Some(replicated) = replicated {
+            Box::pin(replicated.end(record, &outcome)).await?;
+        }
+        outcome
     }
 
     /// Looks for the result of an earlier completion. That is a version with an id or the null version, depending on
@@ -201,7 +206,8 @@ impl ObjectRef<'_> {
             }
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
-            // The first attempt may have failed before it queued its event.
+            // The first attempt may have failed before it queued its key and its event.
+            self.unjudged().queue_stored(ChangeKind::Put, sibling.dot.tick).await?;
             self.events()
                 .announce_sibling(EventName::COMPLETE, version, sibling)
                 .await?;

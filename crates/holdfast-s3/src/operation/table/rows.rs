@@ -8,11 +8,12 @@ use crate::configuration::cors::CORS;
 use crate::configuration::encryption::ENCRYPTION;
 use crate::configuration::lifecycle::LIFECYCLE;
 use crate::configuration::notification::NOTIFICATION;
+use crate::configuration::replication::REPLICATION;
 use crate::configuration::tags::BUCKET_TAGS;
 use crate::configuration::website::WEBSITE;
 use crate::error::{ErrorCode, S3Result};
 use crate::model::lock::BYPASS_HEADER;
-use crate::operation::Unset::{Deleted, Empty, Missing};
+use crate::operation::Unset::{Empty, Missing};
 use crate::operation::access::{self, AccessOperation};
 use crate::operation::versions::{self, LockOperation, VersioningOperation};
 use crate::operation::{S3Operation, Unset, acls, configurations, documents, listings, objects};
@@ -181,6 +182,12 @@ pub(crate) const ROWS: &[OperationRow] = &[
         .ignores(&["x-amz-skip-destination-validation=false"])
         .refuses("EventBridgeConfiguration"),
     row("GetBucketNotificationConfiguration", ("GET", Bucket, "notification"), |_| NOTIFICATION.get()),
+    document("PutBucketReplication", ("PUT", Bucket, "replication"), |_, document| REPLICATION.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "Role ID Priority Prefix Status Bucket StorageClass=STANDARD"])
+        .refuses("Tag Not Or Account StorageClass AccessControlTranslation SseKmsEncryptedObjects \
+            EncryptionConfiguration ReplicationTime Metrics"),
+    row("GetBucketReplication", ("GET", Bucket, "replication"), |_| REPLICATION.get()),
+    row("DeleteBucketReplication", ("DELETE", Bucket, "replication"), |_| REPLICATION.delete()),
     document("PutBucketLogging", ("PUT", Bucket, "logging"), documents::put_logging)
         .keeps(&[CHECKSUMS, ALGORITHM]).refuses("LoggingEnabled"),
     document("PutBucketRequestPayment", ("PUT", Bucket, "requestPayment"), documents::put_request_payment)
@@ -220,9 +227,6 @@ pub(crate) const ROWS: &[OperationRow] = &[
     get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
     get("GetBucketRequestPayment", "requestPayment",
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),
-    get("GetBucketReplication", "replication",
-        Missing(ErrorCode::ReplicationConfigurationNotFoundError, "replication configuration")),
-    delete("DeleteBucketReplication", "replication"),
     get("GetBucketAnalyticsConfiguration", "analytics id", NO_CONFIGURATION),
     get("GetBucketIntelligentTieringConfiguration", "intelligent-tiering id", NO_CONFIGURATION),
     get("GetBucketInventoryConfiguration", "inventory id", NO_CONFIGURATION),
@@ -283,10 +287,6 @@ const fn document(
 
 const fn get(name: &'static str, selector: &'static str, answer: Unset) -> OperationRow {
     new(name, ("GET", Bucket, selector), Parser::Unset(answer))
-}
-
-const fn delete(name: &'static str, selector: &'static str) -> OperationRow {
-    new(name, ("DELETE", Bucket, selector), Parser::Unset(Deleted))
 }
 
 const fn list(name: &'static str, selector: &'static str, root: &'static str) -> OperationRow {

@@ -7,6 +7,7 @@ use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::configuration::notification::NotificationRules;
 use holdfast_s3::configuration::quota::Quota;
+use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::configuration::website::Website;
 use holdfast_s3::website;
 use holdfast_s3::website::PageRequest;
@@ -17,6 +18,8 @@ use crate::reader::{endpoint, head};
 
 const CORS: &str = r#"[{"AllowedOrigins": ["https://*.example.org"], "AllowedMethods": ["PUT"],
     "AllowedHeaders": ["x-amz-*"], "ExposeHeaders": ["ETag"], "MaxAgeSeconds": 5, "ID": "uploads of the shop"}]"#;
+const REPLICATION: &str = r#"{"Role": "offsite", "Rules": [{"Status": "Enabled", "Priority": 1, "Filter": {"Prefix": "a"},
+    "DeleteMarkerReplication": {"Status": "Enabled"}, "Destination": {"Bucket": "arn:aws:s3:::copy"}}]}"#;
 const WEBSITE: &str = r#"{"IndexDocument": {"Suffix": "index.html"}, "ErrorDocument": {"Key": "the error page"},
     "RoutingRules": [{"Condition": {"KeyPrefixEquals": "old"}, "Redirect": {"ReplaceKeyPrefixWith": "", "HttpRedirectCode": "307"}}]}"#;
 const LIFECYCLE: &str = r#"[{"ID": "old logs", "Status": "Enabled", "Expiration": {"Days": 30},
@@ -63,6 +66,7 @@ fn documents(random: &mut Mutator) -> bool {
         | survives_storing::<LifecycleRules>(random, LIFECYCLE)
         | survives_storing::<BucketEncryption>(random, ENCRYPTION)
         | survives_storing::<NotificationRules>(random, NOTIFICATION)
+        | survives_storing::<ReplicationRules>(random, REPLICATION)
         | survives_storing::<Quota>(random, r#"{"Bytes": 2000, "Objects": 3}"#)
 }
 

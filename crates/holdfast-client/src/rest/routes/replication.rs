@@ -1,0 +1,20 @@
+//! The routes for buckets that are replicated to another store. Their rules are the configuration `replication`.
+
+use reqwest::Method;
+
+use crate::error::Error;
+use crate::rest::{Call, RestAnswer, RestClient};
+use crate::types::replication::{OrderPass, OrderedPass, ReplicationList};
+
+impl RestClient {
+    /// All replicated buckets, and all replicas.
+    pub async fn replication(&self) -> Result<RestAnswer<ReplicationList>, Error> {
+        self.ask(Call::new(Method::GET, &["replication"])).await
+    }
+
+    /// Begins a comparison of a bucket with its target, and returns at once.
+    pub async fn order_pass(&self, bucket: &str, order: &OrderPass) -> Result<RestAnswer<OrderedPass>, Error> {
+        self.ask(Call::new(Method::POST, &["replication", bucket, "passes"]).json(order))
+            .await
+    }
+}

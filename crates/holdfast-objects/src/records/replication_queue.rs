@@ -1,0 +1,141 @@
+//! Queues the key of every write to a replicated bucket (rule M12). Each bucket has its own queue, named by its id.
+//!
+//! **Invariant**: a write is acknowledged only after its entry is. The rules are read after the write is stored, so a
+//! write that misses a new rule is older than that rule's first pass.
+//!
+//! **Weak**: if a server dies between a write and its entry, only the client's retry or the next pass sends the write.
+
+use std::time::Duration;
+
+use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::types::ids::{BucketId, Tick, VersionId};
+use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::ClusterClient;
+use holdfast_node::random::unique_id;
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+
+use super::RecordRef;
+use crate::attributes::{ChangeKind, QueuedChange};
+use crate::configurations::BucketFeature;
+use crate::error::{BackendResult, OperationError};
+use crate::hidden_buckets::REPLICATION_BUCKET;
+use crate::queues::{queue_entry, queue_position, unqueued, write_queue};
+use crate::version_names::{own_name, record_name};
+
+/// A write with an unknown outcome is queued after each of these pauses. The second one outlasts the write's deadline.
+const UNKNOWN_OUTCOME_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(35)];
+/// Homes refuse the ticks of a clock that differs by more than this (rule S4).
+const CLOCK_OFFSET_MAX_MS: u64 = 60_000;
+
+/// A write to a replicated bucket that is under way. If it is dropped before it is queued, for example because its
+/// client has disconnected, a background task queues it.
+pub(crate) struct UnqueuedWrite {
+    client: ClusterClient,
+    bucket: BucketId,
+    change: Option<QueuedChange>,
+}
+
+impl UnqueuedWrite {
+    /// Queues the write unless it has certainly changed nothing.
+    pub(crate) async fn end(
+        mut self: Box<Self>,
+        record: RecordRef<'_>,
+        outcome: &BackendResult<PutOutcome>,
+    ) -> BackendResult<()> {
+        match (outcome, &mut self.change) {
+            (Ok(outcome), Some(change)) => {
+                change.tick = outcome.dot.tick.0;
+                record.queue_change(change).await?;
+            }
+            (Err(OperationError::Write(error)), _) if error.state == StateChange::Unknown => return Ok(()),
+            _ => {}
+        }
+        self.change = None;
+        Ok(())
+    }
+}
+
+impl Drop for UnqueuedWrite {
+    fn drop(&mut self) {
+        let Some((change, runtime)) = self.change.take().zip(tokio::runtime::Handle::try_current().ok()) else {
+            return;
+        };
+        let (client, bucket) = (self.client.clone(), self.bucket);
+        runtime.spawn(async move {
+            for pause in UNKNOWN_OUTCOME_PAUSES {
+                tokio::time::sleep(pause).await;
+                if let Ok(Some(_)) = client.setting(&bucket_setting_name(bucket, REPLICATION.name)).await {
+                    // The client was never told of a success, and the next pass repairs what is missed here.
+                    let _ = enqueue(&client, bucket, &change).await;
+                }
+            }
+        });
+    }
+}
+
+async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedChange) -> BackendResult<()> {
+    let position = queue_position(&bucket.to_string(), unix_ms());
+    let key = format!("{position}-{:032X}", unique_id());
+    write_queue(client, REPLICATION_BUCKET, &key, queue_entry(change)).await
+}
+
+impl RecordRef<'_> {
+    pub(crate) const fn may_be_replicated(self) -> bool {
+        BucketFeature::Replication.is_in(self.bucket)
+    }
+
+    /// Must be called before the value is written.
+    pub(super) async fn begin_replicated(self, value: &PutValue) -> BackendResult<Box<UnqueuedWrite>> {
+        let has_versions = self.bucket.settings.versioning.has_versions();
+        Ok(self.unqueued_write(match value {
+            PutValue::Object { .. } | PutValue::Imported(_) => ChangeKind::Put,
+            PutValue::Expiry if has_versions => ChangeKind::Removal(self.name_of(VersionId::NULL).await?),
+            PutValue::Deletion | PutValue::Expiry | PutValue::ExpiryMarker { .. } => ChangeKind::Deletion,
+            PutValue::Removal { version, .. } => ChangeKind::Removal(self.name_of(*version).await?),
+            PutValue::Amendment(amendment) => ChangeKind::Amendment(self.name_of(amendment.version).await?),
+        }))
+    }
+
+    pub(crate) fn unqueued_write(self, kind: ChangeKind) -> Box<UnqueuedWrite> {
+        let earliest = Tick::from_millis(unix_ms().saturating_sub(CLOCK_OFFSET_MAX_MS));
+        Box::new(UnqueuedWrite {
+            client: self.backend.client.clone(),
+            bucket: self.bucket.settings.id,
+            change: Some(self.change(kind, earliest)),
+        })
+    }
+
+    /// Queues a change that has been stored without a write of this record. It does nothing in other buckets.
+    pub(crate) async fn queue_stored(self, kind: ChangeKind, tick: Tick) -> BackendResult<()> {
+        if !self.may_be_replicated() {
+            return Ok(());
+        }
+        Box::pin(self.queue_change(&self.change(kind, tick))).await
+    }
+
+    fn change(self, kind: ChangeKind, tick: Tick) -> QueuedChange {
+        let (key, tick) = (self.key.to_owned(), tick.0);
+        QueuedChange { key, kind, tick }
+    }
+
+    async fn queue_change(self, change: &QueuedChange) -> BackendResult<()> {
+        let rules = self.backend.rules_of::<ReplicationRules>(self.bucket).await;
+        let rules = rules.map_err(unqueued)?;
+        let rule = rules.as_ref().and_then(|rules| rules.rule_for(self.key));
+        if rule.is_some_and(|rule| rule.sends_markers || change.kind != ChangeKind::Deletion) {
+            let queued = enqueue(&self.backend.client, self.bucket.settings.id, change).await;
+            queued.map_err(unqueued)?;
+        }
+        Ok(())
+    }
+
+    /// The target knows an imported version by the name that it had at its source, which a removal destroys here.
+    async fn name_of(self, version: VersionId) -> BackendResult<String> {
+        let mut name = self.name.filter(|_| self.version == Some(version)).cloned();
+        if name.is_none() && version.is_foreign() {
+            name = record_name(&self.at(Some(version)).read(None, WantedBodies::None).await?.record);
+        }
+        Ok(name.unwrap_or(own_name(version)).to_string())
+    }
+}

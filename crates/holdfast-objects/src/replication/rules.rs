@@ -1,0 +1,107 @@
+//! Sets and removes the replication rules of a bucket, and orders passes.
+//!
+//! **Invariants.** Only nodes change a rule, because it makes them write with a remote's secret. Before a bucket's
+//! first rule is stored, homes refuse the writes of servers that do not know of the feature (rule V4).
+
+use holdfast_core::types::bucket::{Bucket, BucketState};
+use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, NotImplemented};
+use tracing::info;
+
+use super::state::ReplicationOrders;
+use crate::access::Caller;
+use crate::backend::Backend;
+use crate::buckets::versioning::require_versions_level;
+use crate::configurations::BucketFeature;
+use crate::error::{BackendResult, OperationError};
+use crate::hidden_buckets::REPLICATION_BUCKET;
+use crate::remotes;
+
+/// Stores a validated document, or removes the rules. The job then deletes their queue.
+pub async fn change_replication(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: &Bucket,
+    document: Option<&str>,
+) -> BackendResult<()> {
+    let stored = backend.rules_of::<ReplicationRules>(bucket).await?;
+    if document.is_none() && stored.is_none() {
+        return Ok(());
+    }
+    if !caller.manages_keys {
+        let refusal = "only the admin token and the root key may change the replication of a bucket";
+        return Err(OperationError::Denied(refusal.into()));
+    }
+    if backend.server.node().is_none() {
+        let message = "A gateway cannot change the replication of a bucket. Send the request to a node.";
+        return Err(NotImplemented.because(message).into());
+    }
+    let Some(document) = document else {
+        backend.set_configuration(bucket, REPLICATION, None).await?;
+        info!(bucket = bucket.name, "a bucket is no longer replicated");
+        return Ok(());
+    };
+    let rules = backend.parsed::<ReplicationRules>(document.into())?;
+    check_target(backend, bucket, &rules).await?;
+    let queues = backend
+        .client
+        .create_bucket(REPLICATION_BUCKET, CreateBucket::default());
+    queues.await?;
+    fence(backend, bucket).await?;
+
+    let same_target = stored.is_some_and(|old| old.remote == rules.remote && old.target_bucket == rules.target_bucket);
+    let (id, now_ms) = (bucket.settings.id, unix_ms());
+    let renewed = |old: Option<ReplicationOrders>| {
+        let new = ReplicationOrders {
+            since_ms: now_ms,
+            ..ReplicationOrders::default()
+        };
+        old.filter(|_| same_target).or(Some(new))
+    };
+    let orders = ReplicationOrders::change(backend, id, renewed).await?;
+    backend.set_configuration(bucket, REPLICATION, Some(document)).await?;
+    // If this request was very slow, the job has taken the orders for those of a removed rule, and deleted them.
+    if ReplicationOrders::read(backend, id).await?.is_none() {
+        ReplicationOrders::change(backend, id, |old| old.or(orders)).await?;
+    }
+    let (remote, target_bucket) = (&rules.remote, &rules.target_bucket);
+    info!(bucket = bucket.name, remote, target_bucket, "a bucket is replicated");
+    Ok(())
+}
+
+async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRules) -> BackendResult<()> {
+    require_versions_level(backend)?;
+    if bucket.settings.has_source() {
+        let message = "A bucket cannot be replicated while it is imported or restored, or is a replica. Finish or \
+                       promote it first.";
+        return Err(InvalidBucketState.because(message).into());
+    }
+    if !remotes::exists(&backend.client, &rules.remote).await? {
+        let message = format!(
+            "There is no remote {:.64}. Add it with `holdfast remote set`, and end Role in its name.",
+            rules.remote
+        );
+        return Err(InvalidArgument.because(message).into());
+    }
+    Ok(())
+}
+
+/// Marks the bucket as replicated. A write that began earlier is refused and repeated, and then queues its key.
+async fn fence(backend: &Backend, bucket: &Bucket) -> BackendResult<()> {
+    let feature = BucketFeature::Replication;
+    let raise = |row: &mut Bucket| {
+        // A bucket that is being deleted keeps its settings version, so it cannot be fenced.
+        if !feature.is_in(row) && row.state == BucketState::Live {
+            row.access.features |= feature as u8;
+            row.versions.changed_in = row.settings.version + 1;
+        }
+    };
+    if feature.is_in(bucket) || feature.is_in(&*backend.client.change_bucket_everywhere(bucket, raise).await?) {
+        return Ok(());
+    }
+    let (state, fault) = (StateChange::Unchanged, WriteFault::BucketDeleting);
+    Err(WriteError { state, fault }.into())
+}
