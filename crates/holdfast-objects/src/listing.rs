@@ -4,7 +4,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::SiblingKind;
-use holdfast_core::types::ids::{ActorId, Dot, ObjectKey, Tick, UploadId, VersionId};
+use holdfast_core::types::ids::{ActorId, Dot, NodeId, ObjectKey, Tick, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::content::ContentView;
@@ -178,19 +178,40 @@ pub async fn page_of_versions(
     bucket: &Bucket,
     query: VersionQuery<'_>,
 ) -> Result<VersionPage, ReadFault> {
-    let current = |key| {
-        client.get(Get {
-            settings: bucket.settings,
-            key: ObjectKey {
-                bucket: bucket.settings.id,
-                key,
-            },
-            version: None,
-            r: None,
-            bodies: WantedBodies::None,
-        })
-    };
+    let current = |key| client.get(head_of_current(bucket, key));
     versions_listed_by(bucket, query, |list| client.list(list), current).await
+}
+
+/// Like [`page_of_versions`], but the page has every write that was acknowledged before the call, or something newer
+/// (rule M11). Otherwise it also returns the members whose silence may hide one. It fails if no home of a shard answers.
+pub async fn whole_page_of_versions(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+) -> Result<(VersionPage, Vec<NodeId>), ReadFault> {
+    let mut silent = Vec::new();
+    let noted = &mut silent;
+    let send = |list| async move {
+        let (page, gap) = client.whole_list(list).await?;
+        *noted = gap.silent;
+        Ok::<_, ReadFault>(page)
+    };
+    let current = |key| async move { Ok(client.whole_get(head_of_current(bucket, key)).await?.0) };
+    let page = versions_listed_by(bucket, query, send, current).await?;
+    Ok((page, silent))
+}
+
+const fn head_of_current(bucket: &Bucket, key: String) -> Get {
+    Get {
+        settings: bucket.settings,
+        key: ObjectKey {
+            bucket: bucket.settings.id,
+            key,
+        },
+        version: None,
+        r: None,
+        bodies: WantedBodies::None,
+    }
 }
 
 /// Like [`page_of_versions`]. `send` lists a page, and `current` reads the current version of a key.

@@ -15,10 +15,12 @@ pub(crate) mod hint_holders;
 pub(crate) mod list;
 pub(crate) mod page;
 pub(crate) mod put;
+mod roll_call;
 pub(crate) mod round;
 pub(crate) mod route;
 pub(crate) mod upload;
 pub(crate) mod upload_list;
+mod whole_get;
 pub(crate) mod write_lease;
 
 use alloc::boxed::Box;

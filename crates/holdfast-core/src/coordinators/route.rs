@@ -12,11 +12,13 @@ use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::list::ListOp;
+use crate::coordinators::list::whole::HintSurveyOp;
 use crate::coordinators::put::load::Resume;
 use crate::coordinators::put::{IncomingPut, NotBegun, PutOp};
 use crate::coordinators::round::Intent;
 use crate::coordinators::upload::UploadOp;
 use crate::coordinators::upload_list::{UploadListOp, UploadPage};
+use crate::coordinators::whole_get::WholeGetOp;
 use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::layout::{MemberRole, N_ALL};
 use crate::origin::Origin;
@@ -57,6 +59,15 @@ impl CoordinatorStep<'_> {
         match request.what {
             Request::Put(_) => self.route_put(origin, request),
             Request::Get(_) | Request::List(_) => self.read_after_rounds(origin, request),
+            Request::WholeGet(get) => {
+                let op = WholeGetOp::new(self, origin, deadline_ms, &get);
+                self.spawned.push(Box::new(op));
+            }
+            Request::WholeList(list) => {
+                let list = ListOp::new(self, origin, deadline_ms, list);
+                let op = HintSurveyOp::new(self, deadline_ms, list);
+                self.spawned.push(Box::new(op));
+            }
             Request::WriteChunk(write) => {
                 let op = WriteChunkOp::new(self.replica_mut(), origin, deadline_ms, write);
                 self.spawned.push(Box::new(op));

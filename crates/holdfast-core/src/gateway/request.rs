@@ -71,12 +71,12 @@ pub(crate) fn position_of(request: &Request) -> Option<Position> {
     };
     match request {
         Request::Put(put) => Some(of_key(&put.settings, &put.key.key)),
-        Request::Get(get) => Some(of_key(&get.settings, &get.key.key)),
+        Request::Get(get) | Request::WholeGet(get) => Some(of_key(&get.settings, &get.key.key)),
         Request::Upload(upload) if matches!(upload.step, UploadStep::List { .. }) => None,
         Request::Upload(upload) => Some(of_key(&upload.settings, &upload.key.key)),
         Request::WriteChunk(write) => Some(chunk_position(write.id)),
         Request::ReadChunk(read) => Some(chunk_position(read.id)),
-        Request::List(_) | Request::Count(_) => None,
+        Request::List(_) | Request::WholeList(_) | Request::Count(_) => None,
     }
 }
 
@@ -84,11 +84,11 @@ pub(crate) fn position_of(request: &Request) -> Option<Position> {
 pub(crate) const fn homes_count(request: &Request) -> u8 {
     match request {
         Request::Put(put) => put.settings.n,
-        Request::Get(get) => get.settings.n,
+        Request::Get(get) | Request::WholeGet(get) => get.settings.n,
         Request::Upload(upload) => upload.settings.n,
         Request::WriteChunk(write) => write.settings.n,
         Request::ReadChunk(read) => read.settings.n,
-        Request::List(list) => list.settings.n,
+        Request::List(list) | Request::WholeList(list) => list.settings.n,
         Request::Count(settings) => settings.n,
     }
 }
@@ -100,6 +100,7 @@ pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
         Request::Get(_) | Request::ReadChunk(_) => 2_000,
         Request::List(_) | Request::Upload(_) => 4_000,
         Request::Count(_) | Request::Put(_) | Request::WriteChunk(_) => 10_000,
+        Request::WholeGet(_) | Request::WholeList(_) => 12_000,
     }
 }
 

@@ -114,6 +114,17 @@ pub const fn date_of_tick(tick: Tick) -> u64 {
     tick.0 / TICKS_PER_MS
 }
 
+/// The last tick of each millisecond is that of the hidden siblings of a restored or replicated null version. The shown
+/// sibling has the next tick (rule M2).
+pub(crate) const fn is_hidden_tick(tick: Tick) -> bool {
+    tick.0 % TICKS_PER_MS == TICKS_PER_MS - 1
+}
+
+/// The first tick for hidden siblings that is not below this one.
+pub(crate) const fn hidden_tick_from(tick: Tick) -> Tick {
+    Tick(tick.0 / TICKS_PER_MS * TICKS_PER_MS + (TICKS_PER_MS - 1))
+}
+
 impl Dot {
     #[must_use]
     pub const fn is_imported(self) -> bool {

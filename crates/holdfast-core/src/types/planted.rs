@@ -280,6 +280,20 @@ pub enum Planted {
     ListingBelieved,
     /// M7: a copy may bypass governance retention.
     CopyBypassesGovernance,
+    /// M11: a whole read asks only the holders of hints that gossip has reported.
+    HoldersKnownByGossip,
+    /// M11: a read counts as whole although the stand-ins that hold a write are silent.
+    SilentStandInIgnored,
+    /// M11: a whole read asks the homes before the stand-ins, so a handoff can pass between the two.
+    HomesAskedBeforeStandIns,
+    /// M12: a replica ranks a null version by its arrival, so an old put can follow its own deletion.
+    ReadTimeIgnored,
+    /// M12: a replica does not store the deletion of a version that it lacks.
+    AbsentDeletionUnwritten,
+    /// M12: the job drops an entry after a plain read, which may lack the write.
+    EntryDroppedUnread,
+    /// M12: a pass deletes at the target what the origin lacks.
+    SurplusDeleted,
 }
 
 impl Planted {

@@ -149,6 +149,11 @@ impl Tally {
         self.needed[0].max(self.needed[1])
     }
 
+    /// Every write that a joint layout or the one before it has acknowledged had so many answers.
+    pub(crate) const fn needed_of_old_homes(&self) -> usize {
+        self.needed[0]
+    }
+
     /// Notes the answer of a home or a stand-in. A *yes* or *no* is final. Other nodes are ignored.
     pub fn set(&mut self, node: NodeId, vote: Vote) {
         for seat in &mut self.seats {

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use crate::types::content::{Content, SiblingKind, modified_ms};
 use crate::types::context::{Context, attempts_at};
 use crate::types::ids::{ActorId, Dot, Life, RequestId, Tick, VersionId};
-use crate::types::import::CLIENT_MARK;
+use crate::types::import::{CLIENT_MARK, is_hidden_tick};
 use crate::types::version::VersionRank;
 
 /// One value of a key.
@@ -263,11 +263,13 @@ impl Record {
     }
 
     /// An imported sibling gives way to any higher one, a deletion too. A copy has read no context, so it would
-    /// otherwise stay beside the value that replaces it (rule M2).
+    /// otherwise stay beside the value that replaces it (rule M2). Hidden siblings give way only to what lies above the
+    /// tick of their shown one.
     fn drop_outranked_imports(&mut self) {
-        let newest = self.newest().map(|sibling| sibling.dot);
+        let newest = self.newest().map(|sibling| sibling.dot).unwrap_or_default();
+        let stays = |dot: Dot| dot == newest || is_hidden_tick(dot.tick) && newest.tick <= dot.tick.next();
         self.siblings
-            .retain(|sibling| !sibling.dot.is_imported() || Some(sibling.dot) == newest);
+            .retain(|sibling| !sibling.dot.is_imported() || stays(sibling.dot));
     }
 
     /// Notes that a client has changed the key, in a bucket with a source.
@@ -494,6 +496,16 @@ mod tests {
             for copy in history(&actions) {
                 prop_assert!(copy.siblings().len() < 2 || copy.siblings().iter().all(|own| !own.dot.is_imported()));
             }
+        }
+
+        #[test]
+        fn hidden_imported_siblings_merge_in_any_order(ticks in vec(4_094_u64..4_098, 3)) {
+            let [a, b, c] = [0, 1, 2].map(|at| Record::of_version(VersionId::NULL, imported(at as u64, ticks[at], at as u128)));
+            let all = merged(&merged(&a, &b), &c);
+            prop_assert_eq!(&all, &merged(&a, &merged(&c, &b)));
+            prop_assert_eq!(&all, &merged(&merged(&c, &a), &merged(&b, &all)));
+            let hidden = ticks.iter().filter(|tick| **tick == 4_095 && !ticks.contains(&4_097)).count();
+            prop_assert_eq!(all.siblings().iter().filter(|own| own.dot.tick.0 == 4_095).count(), hidden);
         }
 
         /// Copies of one version arrive in any order, and two of them were amended one after the other.

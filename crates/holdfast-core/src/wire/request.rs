@@ -38,6 +38,11 @@ pub enum Request {
     ReadChunk(ReadChunk),
     Upload(Upload),
     Count(BucketSettings),
+    /// Asks every member that may hold a write, whatever the bucket's R (rule M11). It returns the bodies of all siblings,
+    /// or none. Answered by [`Answer::WholeGot`].
+    WholeGet(Get),
+    /// The same for a page. Answered by [`Answer::WholePage`].
+    WholeList(List),
 }
 
 impl Request {
@@ -45,6 +50,7 @@ impl Request {
     pub const fn is_read(&self) -> bool {
         match self {
             Self::Get(_) | Self::List(_) | Self::ReadChunk(_) | Self::Count(_) => true,
+            Self::WholeGet(_) | Self::WholeList(_) => true,
             Self::Upload(upload) => matches!(upload.step, UploadStep::Read { .. } | UploadStep::List { .. }),
             Self::Put(_) | Self::WriteChunk(_) => false,
         }
@@ -328,6 +334,9 @@ pub enum Answer {
     /// Open uploads in order of (key, id), and whether there are more.
     Uploads(Vec<UploadInfo>, bool),
     Counted(ObjectCount),
+    /// The outcome names no clocks, stand-ins or holders of hints.
+    WholeGot(Box<GetOutcome>, ReadGap),
+    WholePage(ListOutcome, ReadGap),
     /// The write changed nothing, or its outcome is unknown.
     WriteFailed(WriteError),
     ReadFailed(ReadFault),
@@ -390,6 +399,24 @@ pub struct ListOutcome {
     pub next: Option<String>,
     /// Stand-ins answered for a shard. What only its homes know may be missing (rule Q4).
     pub by_stand_ins: bool,
+}
+
+/// Why a whole read may lack a write that was acknowledged before it began (rule M11).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ReadGap {
+    /// The members whose silence may hide such a write. Fewer than W silent members hide none, and are not named.
+    pub silent: Vec<NodeId>,
+    /// W of them are homes, or hold hints according to gossip. Otherwise the gap hides only writes whose hints gossip has
+    /// not reported.
+    pub has_known_holders: bool,
+}
+
+impl ReadGap {
+    /// Whether the read is whole.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.silent.is_empty()
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,8 +4,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
 use holdfast_core::wire::format::limit::SEARCH_BYTES_MAX;
 use holdfast_core::wire::request::{
-    Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, Request, StateChange, Upload,
-    UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
+    Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request, StateChange,
+    Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
 };
 
 use super::ClusterClient;
@@ -18,6 +18,13 @@ const READ_DEADLINE_MS: u32 = 20_000;
 pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 /// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
+
+fn with_short_searches(mut list: List) -> List {
+    [&mut list.prefix, &mut list.delimiter, &mut list.after]
+        .into_iter()
+        .for_each(truncate_search);
+    list
+}
 
 impl ClusterClient {
     /// Carries out a request that writes. `pick` takes the expected answer.
@@ -61,10 +68,7 @@ impl ClusterClient {
     }
 
     /// Lists a page of keys.
-    pub async fn list(&self, mut list: List) -> Result<ListOutcome, ReadFault> {
-        [&mut list.prefix, &mut list.delimiter, &mut list.after]
-            .into_iter()
-            .for_each(truncate_search);
+    pub async fn list(&self, list: List) -> Result<ListOutcome, ReadFault> {
         let pick = |answer| {
             if let Answer::Page(page) = answer {
                 Some(page)
@@ -72,7 +76,25 @@ impl ClusterClient {
                 None
             }
         };
-        self.read(Request::List(list), pick).await
+        self.read(Request::List(with_short_searches(list)), pick).await
+    }
+
+    /// Like [`Self::get`], but asks every member that may hold a write (rule M11).
+    pub async fn whole_get(&self, get: Get) -> Result<(GetOutcome, ReadGap), ReadFault> {
+        let pick = |answer| match answer {
+            Answer::WholeGot(got, gap) => Some((*got, gap)),
+            _ => None,
+        };
+        self.read(Request::WholeGet(get), pick).await
+    }
+
+    /// Like [`Self::list`], but asks every member that may hold a write (rule M11).
+    pub async fn whole_list(&self, list: List) -> Result<(ListOutcome, ReadGap), ReadFault> {
+        let pick = |answer| match answer {
+            Answer::WholePage(page, gap) => Some((page, gap)),
+            _ => None,
+        };
+        self.read(Request::WholeList(with_short_searches(list)), pick).await
     }
 
     /// Counts the objects and bytes of a bucket.

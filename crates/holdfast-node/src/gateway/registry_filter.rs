@@ -38,11 +38,11 @@ pub(crate) fn concerns_registry(request: &Request) -> bool {
 pub(crate) fn named_buckets(request: &Request) -> impl Iterator<Item = BucketId> {
     let (settings, key) = match request {
         Request::Put(put) => (&put.settings, Some(&put.key)),
-        Request::Get(get) => (&get.settings, Some(&get.key)),
+        Request::Get(get) | Request::WholeGet(get) => (&get.settings, Some(&get.key)),
         Request::Upload(upload) => (&upload.settings, Some(&upload.key)),
         Request::WriteChunk(write) => (&write.settings, Some(&write.owner)),
         Request::ReadChunk(read) => (&read.settings, None),
-        Request::List(list) => (&list.settings, None),
+        Request::List(list) | Request::WholeList(list) => (&list.settings, None),
         Request::Count(settings) => (settings, None),
     };
     key.map(|key| key.bucket).into_iter().chain([settings.id])

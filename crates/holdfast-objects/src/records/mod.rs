@@ -16,8 +16,8 @@ use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::request::{
-    Get, GetOutcome, Put, PutOutcome, PutValue, Upload, UploadInfo, UploadPart, UploadStep, WantedBodies, WriteError,
-    WriteFault,
+    Get, GetOutcome, Put, PutOutcome, PutValue, ReadGap, Upload, UploadInfo, UploadPart, UploadStep, WantedBodies,
+    WriteError, WriteFault,
 };
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::versions::VersionName;
@@ -152,6 +152,20 @@ impl<'a> RecordRef<'a> {
             self.backend.samples.record_read(started, (self.bucket, self.key), &got);
         }
         Ok(got)
+    }
+
+    /// Reads every write that was acknowledged before the call, unless the gap is not empty (rule M11). It asks all members,
+    /// so whoever wants one known write should try [`Self::read`] first. It returns the bodies of all siblings, or none.
+    #[allow(dead_code, reason = "exports and replication will call it")]
+    pub(crate) async fn read_whole(self, bodies: WantedBodies) -> BackendResult<(GetOutcome, ReadGap)> {
+        let get = Get {
+            settings: self.bucket.settings,
+            key: self.object_key(),
+            r: None,
+            bodies,
+            version: self.version,
+        };
+        Ok(self.backend.client.whole_get(get).await?)
     }
 
     pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {

@@ -7,6 +7,7 @@
 //! further stages ask about the keys on which the copies differ (`versions.rs`).
 
 mod versions;
+pub(crate) mod whole;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -15,6 +16,7 @@ use alloc::vec::Vec;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::hint_holders::{HOLDERS_MAX, holders_of};
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
+use crate::coordinators::list::whole::WholeListing;
 use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, merge_walks};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
@@ -97,6 +99,8 @@ pub(crate) struct ListOp {
     abstaining: Vec<(Partition, NodeId)>,
     /// Nodes that were asked only for hints, and were slow or damaged. They are not asked again.
     silent_holders: Vec<NodeId>,
+    /// Set for a whole listing. It can do without any one node, so all count as asked only for hints.
+    whole: Option<Box<WholeListing>>,
     repairs: usize,
     /// How many nodes have been too slow. The next one gets more time, because all of them may be
     /// slow.
@@ -136,6 +140,7 @@ impl ListOp {
             avoid: Vec::new(),
             abstaining: Vec::new(),
             silent_holders: Vec::new(),
+            whole: None,
             repairs: 0,
             slow: 0,
             asked_us: step.now().mono_us,
@@ -153,7 +158,8 @@ impl ListOp {
     /// of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if let Some(page) = self.page.fill(&mut self.feeds) {
-            self.origin.answer(step, Answer::Page(page));
+            let answer = self.answer_with(page);
+            self.origin.answer(step, answer);
             return Progress::Done;
         }
         let dry: Vec<usize> = (0..self.feeds.len()).filter(|at| self.feeds[*at].is_dry()).collect();
@@ -166,10 +172,12 @@ impl ListOp {
         self.asked.clear();
         self.fetch.clear();
         for shard in shards {
-            match self.copies_of(step, shard) {
-                Ok(mut copies) => {
-                    let counted = copies.len();
-                    self.add_holders(step, shard, &mut copies);
+            let copies = match self.whole {
+                Some(_) => self.all_copies_of(step, shard).map(|copies| (copies, 0)),
+                None => self.copies_of(step, shard),
+            };
+            match copies {
+                Ok((copies, counted)) => {
                     self.fetch.push(ShardFetch {
                         shard,
                         copies,
@@ -205,6 +213,11 @@ impl ListOp {
     /// Goes on to the next stage once all nodes have answered.
     fn after_answer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if !self.asked.is_empty() {
+            return self.next_wake(step);
+        }
+        if self.resume_deferred() {
+            self.id = step.new_op();
+            self.send_questions(step);
             return self.next_wake(step);
         }
         if self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len()) {
@@ -244,6 +257,7 @@ impl ListOp {
 
     /// All copies have answered: gives each shard its merged rows, and repairs keys that differ.
     fn end_fetch(&mut self, step: &mut CoordinatorStep<'_>) {
+        self.note_gaps(step);
         let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
             let shard = fetch.shard;
@@ -274,8 +288,9 @@ impl ListOp {
         step.layout().is_home(node, partition, self.list.settings.copies())
     }
 
-    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few.
-    fn copies_of(&mut self, step: &CoordinatorStep<'_>, shard: usize) -> Result<Vec<NodeId>, ReadFault> {
+    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few, and holders of hints.
+    /// Also returns how many of them count among the R.
+    fn copies_of(&mut self, step: &CoordinatorStep<'_>, shard: usize) -> Result<(Vec<NodeId>, usize), ReadFault> {
         let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
         let mut tally = step.buckets().tally(partition, &settings, settings.r);
         let rank = |node: &NodeId| {
@@ -315,7 +330,9 @@ impl ListOp {
         let mut copies = tally.asked();
         copies.sort_by_key(rank);
         self.page.by_stand_ins |= tally.stand_ins(Vote::Asked).next().is_some();
-        Ok(copies)
+        let counted = copies.len();
+        self.add_holders(step, shard, &mut copies);
+        Ok((copies, counted))
     }
 
     /// Whether a node can be asked about a shard.
@@ -388,6 +405,7 @@ impl ListOp {
     }
 
     fn send_questions(&mut self, step: &mut CoordinatorStep<'_>) {
+        self.defer_homes(step);
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
             let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
@@ -489,7 +507,8 @@ impl Operation<CoordinatorLayer> for ListOp {
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.list.count_max == 0 {
-            self.origin.answer(step, Answer::Page(ListOutcome::default()));
+            let answer = self.answer_with(ListOutcome::default());
+            self.origin.answer(step, answer);
             return Progress::Done;
         }
         self.advance(step)
@@ -550,6 +569,9 @@ impl Operation<CoordinatorLayer> for ListOp {
                     step.note_unanswered(&[slow], self.asked_us);
                 }
                 self.slow += 1;
+                if self.needs_slow_member(step) {
+                    return self.advance(step);
+                }
                 self.avoid.retain(|node| *node != slow);
                 self.avoid_and_retry(step, slow, &fetches)
             }

@@ -16,7 +16,7 @@ use crate::replica::step::Step;
 use crate::types::amendment::Amendment;
 use crate::types::condition::Unmet;
 use crate::types::ids::{Dot, RequestId, Tick, VersionId};
-use crate::types::import::LINE;
+use crate::types::import::{ImportState, LINE};
 use crate::types::paxos::{ROUND_ACTOR, Receipt};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -241,6 +241,11 @@ impl DraftVersions {
             && record.tick_max() < LINE
             && !write.put.is_by_import()
             && !step.is_planted(Planted::RemovalLeftToCopy);
+        // The put of this version may still be on its way to a replica, and no stand-in takes it there (rule M12).
+        let precedes_copy = write.put.settings.import == ImportState::Replica
+            && write.put.is_by_import()
+            && record.siblings().is_empty()
+            && !step.is_planted(Planted::AbsentDeletionUnwritten);
         match record.shown() {
             Some(held)
                 if !held
@@ -250,7 +255,7 @@ impl DraftVersions {
             {
                 return Err(Unmet::Locked);
             }
-            None if !replaces_copy && !step.is_planted(Planted::UnreadVersionRemoved) => {}
+            None if !replaces_copy && !precedes_copy && !step.is_planted(Planted::UnreadVersionRemoved) => {}
             _ => self.propose(RecordCopy {
                 record: Record::of_version(write.version, Sibling::removal(dot)),
                 bodies: Vec::new(),

@@ -4,11 +4,11 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::context::Context;
 use crate::types::ids::{Dot, NodeId, VersionId};
 use crate::types::record::Record;
-use crate::wire::format::field::{Field, read_or_default, write_unless_default};
+use crate::wire::format::field::{Field, in_order, read_or_default, write_unless_default};
 use crate::wire::format::limit::{ETAG_BYTES_MAX, OBJECT_KEY_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::format::message::{Payload, replica};
 use crate::wire::format::record;
-use crate::wire::request::{Answer, GetOutcome, ListOutcome, PageEntry, PutOutcome};
+use crate::wire::request::{Answer, GetOutcome, ListOutcome, PageEntry, PutOutcome, ReadGap};
 
 /// Writes an answer. The bytes of a chunk travel as the payload.
 pub fn write_answer(to: &mut Encoder, answer: &Answer) {
@@ -56,6 +56,16 @@ pub fn write_answer(to: &mut Encoder, answer: &Answer) {
             to.u8(12);
             fault.write(to);
         }
+        Answer::WholeGot(got, gap) => {
+            to.u8(13);
+            got.write(to);
+            gap.write(to);
+        }
+        Answer::WholePage(page, gap) => {
+            to.u8(14);
+            page.write(to);
+            gap.write(to);
+        }
     }
 }
 
@@ -79,6 +89,8 @@ pub fn read_answer(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Answ
         10 => Answer::Counted(Field::read(from)?),
         11 => Answer::WriteFailed(Field::read(from)?),
         12 => Answer::ReadFailed(Field::read(from)?),
+        13 => Answer::WholeGot(Field::read(from)?, Field::read(from)?),
+        14 => Answer::WholePage(Field::read(from)?, Field::read(from)?),
         tag => return Err(DecodeError::BadTag { what: "answer", tag }),
     })
 }
@@ -100,6 +112,10 @@ fn capacity_of_entry(entry: &PageEntry) -> usize {
         PageEntry::Object { key, record } => key.len() + record.as_bytes().len() + 4,
         PageEntry::CommonPrefix(prefix) => prefix.len() + 4,
     }
+}
+
+in_order! {
+    ReadGap, 2: silent, has_known_holders;
 }
 
 impl Field for PutOutcome {

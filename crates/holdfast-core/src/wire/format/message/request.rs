@@ -50,6 +50,19 @@ pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
             to.u8(6);
             settings.write(to);
         }
+        Request::WholeGet(get) => {
+            to.u8(9);
+            get.write(to);
+        }
+        Request::WholeList(list) => {
+            to.u8(10);
+            match list.what {
+                Listed::Objects => None,
+                Listed::Versions { below } => Some(below),
+            }
+            .write(to);
+            list.write(to);
+        }
     }
 }
 
@@ -76,6 +89,11 @@ pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Res
                 what: Listed::Versions {
                     below: Field::read(from)?,
                 },
+                ..Field::read(from)?
+            }),
+            9 => Request::WholeGet(Field::read(from)?),
+            10 => Request::WholeList(List {
+                what: Option::read(from)?.map_or(Listed::Objects, |below| Listed::Versions { below }),
                 ..Field::read(from)?
             }),
             tag => return Err(DecodeError::BadTag { what: "request", tag }),

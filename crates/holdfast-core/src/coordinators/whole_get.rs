@@ -1,0 +1,197 @@
+//! A get that finds every write that was acknowledged before it began, or names the members that may hide one (rule M11).
+//!
+//! It asks all possible stand-ins, and then all homes. In the other order, a handoff could move a write from a stand-in that
+//! has not answered yet to a home that has. It repairs nothing, and uses no digests.
+
+use alloc::vec::Vec;
+
+use crate::coordinators::current::{CurrentSearch, VersionAnswers};
+use crate::coordinators::roll_call::{RollCall, possible_holders, require_home};
+use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::origin::Origin;
+use crate::replica::parts::Parts;
+use crate::replica::step::{About, Step};
+use crate::types::bucket::BucketSettings;
+use crate::types::ids::{NodeId, VersionId};
+use crate::types::place::Place;
+use crate::types::planted::Planted;
+use crate::wire::fault::timed_out_read;
+use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
+use crate::wire::operation::{Operation, Progress};
+use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, ReadGap, WantedBodies};
+
+pub(crate) struct WholeGetOp {
+    id: OpId,
+    origin: Origin,
+    place: Place,
+    settings: BucketSettings,
+    wants_bodies: bool,
+    /// Set if the get searches for the current version. `None`: it reads one known record.
+    search: Option<CurrentSearch>,
+    answers: VersionAnswers,
+    heard: Vec<NodeId>,
+    roll: RollCall,
+    is_last_stage: bool,
+    deadline_us: u64,
+}
+
+impl WholeGetOp {
+    pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) -> Self {
+        let seeks_current = get.version.is_none() && get.settings.versioning.has_versions();
+        let place = step.buckets().place(&get.settings, &get.key);
+        Self {
+            id: step.new_op(),
+            origin,
+            place: place.of_version(get.version.unwrap_or_default()),
+            settings: get.settings,
+            wants_bodies: get.bodies != WantedBodies::None,
+            search: seeks_current.then(CurrentSearch::default),
+            answers: VersionAnswers::default(),
+            heard: Vec::new(),
+            roll: RollCall::new(step, &get.settings, deadline_ms),
+            is_last_stage: false,
+            deadline_us: step.now().after_ms(u64::from(deadline_ms)),
+        }
+    }
+
+    fn is_home(&self, step: &CoordinatorStep<'_>, node: NodeId) -> bool {
+        (step.layout()).is_home(node, self.place.partition, self.settings.copies())
+    }
+
+    /// Begins, or asks everybody again.
+    fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        (self.answers, self.heard) = (VersionAnswers::default(), Vec::new());
+        self.begin_stage(step, false)
+    }
+
+    fn begin_stage(&mut self, step: &mut CoordinatorStep<'_>, is_last: bool) -> Progress {
+        (self.id, self.is_last_stage) = (step.new_op(), is_last);
+        let asks_homes = is_last != step.is_planted(Planted::HomesAskedBeforeStandIns);
+        let mut members = possible_holders(step, &self.settings, self.place.partition);
+        members.retain(|node| self.is_home(step, *node) == asks_homes && step.is_up(*node));
+        self.roll.call(step, members.into_iter());
+        self.ask(step)
+    }
+
+    fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        for node in &self.roll.waiting {
+            let message = Message::Read {
+                op: self.id,
+                place: self.place.clone(),
+                known: None,
+                bodies: if self.wants_bodies {
+                    WantedBodies::All
+                } else {
+                    WantedBodies::None
+                },
+                to_merge: false,
+                versions: self.search.as_ref().map(|search| search.question.clone()),
+            };
+            let about = About {
+                settings_version: self.settings.version,
+                ..About::default()
+            };
+            step.send(*node, message, about);
+        }
+        self.advance(step)
+    }
+
+    fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if !self.roll.is_over(step) {
+            return RollCall::next_wake(step);
+        }
+        if !self.is_last_stage {
+            return self.begin_stage(step, true);
+        }
+        if let Err(fault) = require_home(step, &self.settings, self.place.partition, &self.heard) {
+            return self.fail(step, fault);
+        }
+        let search = self.search.as_mut();
+        match search.map_or(Some(self.place.version), |search| search.settle(&self.answers)) {
+            Some(version) => self.finish(step, version),
+            None => self.begin(step),
+        }
+    }
+
+    fn finish(&self, step: &mut CoordinatorStep<'_>, version: VersionId) -> Progress {
+        let RecordCopy { record, bodies } = self.answers.copy(version).cloned().unwrap_or_default();
+        let (partition, is_heard) = (self.place.partition, |node| self.heard.contains(&node));
+        let mut gap = ReadGap::default();
+        gap.add_partition(step, &self.settings, partition, is_heard);
+        let homes: Vec<NodeId> = step.layout().homes(partition, self.settings.copies()).collect();
+        let got = GetOutcome {
+            record,
+            bodies,
+            coordinator: step.me(),
+            down: homes.iter().copied().filter(|home| !is_heard(*home)).collect(),
+            preference_list: homes,
+            clocks: Vec::new(),
+            stand_ins: Vec::new(),
+            holders_unheard: Vec::new(),
+        };
+        self.origin.answer(step, Answer::WholeGot(Box::new(got), gap));
+        Progress::Done
+    }
+
+    fn fail(&self, step: &mut CoordinatorStep<'_>, fault: ReadFault) -> Progress {
+        self.origin.answer(step, Answer::ReadFailed(fault));
+        Progress::Done
+    }
+
+    /// Whether a copy has the bodies that were asked for, and they match their digests.
+    fn is_sound(&self, copy: &RecordCopy) -> bool {
+        let siblings = copy.record.siblings().iter();
+        let mut with_body = siblings.filter(|own| self.wants_bodies && own.content.body_length().is_some());
+        with_body.all(|own| (copy.bodies.iter()).any(|(dot, body)| *dot == own.dot && own.content.is_body(body)))
+    }
+}
+
+impl Operation<CoordinatorLayer> for WholeGetOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.begin(step)
+    }
+
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
+        let Message::ReadReply { result, .. } = message else {
+            return self.advance(step);
+        };
+        let result = result.ok().filter(|result| match result {
+            ReadResult::Absent => true,
+            ReadResult::Same => false,
+            ReadResult::Copy(copy) => self.is_sound(copy),
+            ReadResult::Versions(held) => held.copies.iter().all(|copy| self.is_sound(copy)),
+        });
+        if self.roll.note(from, result.is_some())
+            && let Some(result) = result
+        {
+            self.heard.push(from);
+            match result {
+                ReadResult::Copy(copy) => self.answers.merge(copy),
+                ReadResult::Versions(held) => self.answers.add(held, self.is_home(step, from)),
+                ReadResult::Absent | ReadResult::Same => {}
+            }
+        }
+        self.advance(step)
+    }
+
+    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if step.now().mono_us >= self.deadline_us {
+            return self.fail(step, timed_out_read(self.settings.r, 0));
+        }
+        self.roll.time_out(step);
+        self.ask(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        Some(self.begin(step))
+    }
+
+    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
+        self.roll.note(node, false);
+        self.advance(step)
+    }
+}

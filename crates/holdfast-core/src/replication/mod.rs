@@ -1,0 +1,7 @@
+//! The decisions of replication and of restores (rule M12). The server and the simulator both follow them.
+
+mod receiver;
+mod sender;
+
+pub use receiver::{ReceiveStep, VersionChain};
+pub use sender::{QueuedChange, QueuedWrite, SendStep};
