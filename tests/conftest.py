@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-pytest_plugins = ["fixtures.programs", "fixtures.cluster", "fixtures.scripts", "fixtures.summary"]
+pytest_plugins = ["fixtures.programs", "fixtures.cluster", "fixtures.stores", "fixtures.site", "fixtures.scripts", "fixtures.summary"]
+pytest.register_assert_rewrite("fixtures.comparison")
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
 collect_ignore = ["apps", "containers/test_compose.py", "containers/test_first_object.py"]

@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 from urllib.request import HTTPRedirectHandler, Request, build_opener
 
 import boto3
-import harness
 from botocore import UNSIGNED
+from botocore.config import Config
 from botocore.exceptions import ClientError
 
 
@@ -58,14 +58,14 @@ class RecordedCalls:
         return {**answer, "Status": answer["ResponseMetadata"]["HTTPStatusCode"]}
 
     def s3_client(self, id=None, secret=None, role=None):
-        url = self.urls["web"]
-        if id is None:
-            return harness.s3_client(url, signature_version=UNSIGNED)
-        if role is None:
-            return harness.s3_client(url, (id, secret))
-        sts = boto3.client("sts", endpoint_url=url, aws_access_key_id=id, aws_secret_access_key=secret)
-        key = sts.assume_role(RoleArn=role, RoleSessionName="releases")["Credentials"]
-        return boto3.Session(key["AccessKeyId"], key["SecretAccessKey"], key["SessionToken"]).client("s3", endpoint_url=url)
+        url, key = self.urls["web"], (id, secret, None)
+        if role:
+            sts = boto3.client("sts", "us-east-1", endpoint_url=url, aws_access_key_id=id, aws_secret_access_key=secret)
+            got = sts.assume_role(RoleArn=role, RoleSessionName="releases")["Credentials"]
+            key = (got["AccessKeyId"], got["SecretAccessKey"], got["SessionToken"])
+        config = Config(signature_version="s3v4" if id else UNSIGNED, s3={"addressing_style": "path"}, retries={"total_max_attempts": 1})
+        names = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
+        return boto3.client("s3", "us-east-1", endpoint_url=url, config=config, **dict(zip(names, key, strict=True)))
 
     @staticmethod
     def call_http(token, url, method, path, headers):

@@ -3,8 +3,8 @@
 Each step writes through one server and reads through the other, and notes what its key must hold in the end.
 """
 
-from comparison import assert_lists, hash_of, inventory, listed_versions, read, refusal
-from contents import PART_BYTES_MIN, days_from_now, put, put_many, tag_set
+from fixtures.comparison import assert_lists, hash_of, inventory, listed_versions, read, refusal
+from fixtures.contents import PART_BYTES_MIN, days_from_now, put, put_many, tag_set
 
 
 def prepare(source):

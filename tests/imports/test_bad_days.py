@@ -4,12 +4,12 @@ import itertools
 import re
 import time
 
-import contents
 import pytest
-from comparison import assert_holds, inventory, read, refusal
-from contents import PART_BYTES_MIN, put, put_many, put_parts
-from faulty_proxy import answer_of, error, key_of
+from fixtures import contents
 from fixtures.cluster import until
+from fixtures.comparison import assert_holds, inventory, read, refusal
+from fixtures.contents import PART_BYTES_MIN, put, put_many, put_parts
+from fixtures.faulty_proxy import answer_of, error, key_of
 
 pytestmark = pytest.mark.soak
 

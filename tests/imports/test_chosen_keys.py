@@ -7,12 +7,12 @@ from datetime import UTC, datetime, timedelta
 import boto3
 import pytest
 import requests
-import stores
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
+from fixtures import stores
 from fixtures.cluster import until
 
 ID, SECRET = "ann+s3@example.org", "a b c d/"

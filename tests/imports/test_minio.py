@@ -4,15 +4,15 @@ import json
 import sys
 from pathlib import Path
 
-import contents
 import moving
 import pytest
 from botocore.handlers import disable_signing
-from comparison import assert_holds, describe, differences, hash_of, inventory, read, refusal
-from contents import PART_BYTES_MIN, put, put_many, put_parts
-from faulty_proxy import error
+from fixtures import contents
 from fixtures.cluster import until
-from stores import KMS_KEY
+from fixtures.comparison import assert_holds, describe, differences, hash_of, inventory, read, refusal
+from fixtures.contents import PART_BYTES_MIN, put, put_many, put_parts
+from fixtures.faulty_proxy import error
+from fixtures.stores import KMS_KEY
 
 sys.path.append(str(Path(__file__).parents[1] / "clients"))
 from receiver import Receiver  # noqa: E402

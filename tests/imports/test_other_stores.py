@@ -1,9 +1,9 @@
 """Imports from SeaweedFS, whose version ids are not MinIO's, and from Garage, which has no versions, tags or locks."""
 
-import contents
 import pytest
-from comparison import assert_holds, inventory, read, refusal
-from contents import put, put_many
+from fixtures import contents
+from fixtures.comparison import assert_holds, inventory, read, refusal
+from fixtures.contents import put, put_many
 
 pytestmark = [pytest.mark.soak, pytest.mark.heavy]
 

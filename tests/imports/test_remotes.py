@@ -4,8 +4,8 @@ import json
 import random
 
 import pytest
-from faulty_proxy import Proxy, error
 from fixtures.cluster import reserved_ports
+from fixtures.faulty_proxy import Proxy, error
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
 

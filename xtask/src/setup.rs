@@ -185,7 +185,7 @@ fn promtool() -> Outcome {
 
 /// Installs the store that imports are tested against. Without it, pytest lists those tests as skipped.
 fn minio() {
-    let packages = include_str!("../../tests/imports/minio-packages.txt").trim();
+    let packages = include_str!("../../tests/fixtures/minio-packages.txt").trim();
     if !answers("micromamba", &["--version"]) || from_conda_forge(packages, "bin/minio").is_err() {
         println!("   Without micromamba and conda-forge, MinIO stays missing.");
     }
