@@ -30,7 +30,7 @@ def holdfast(program: str, data: Path, ports: list[int], *flags: str) -> Iterato
     subprocess.run([program, "dev", "--detach", *where, *shape, *flags], check=True, capture_output=True)
     try:
         env = dict(line.removeprefix("export ").split("=", 1) for line in (data / "env").read_text().splitlines())
-        keys = ["--access-key", env["AWS_ACCESS_KEY_ID"], "--secret-key", env["AWS_SECRET_ACCESS_KEY"]]
+        keys = [f"--access-key={env['AWS_ACCESS_KEY_ID']}", f"--secret-key={env['AWS_SECRET_ACCESS_KEY']}"]
         yield [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), "--pids", env["HOLDFAST_PIDS"], *keys]
     finally:
         subprocess.run([program, "dev", "stop", *where], check=True, capture_output=True)

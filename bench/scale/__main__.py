@@ -9,11 +9,13 @@ import time
 from collections.abc import Callable, Iterator
 
 from scale import cpu, registry
+from scale.backups import backups
 from scale.core_lock import core_lock
 from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
 from scale.imports import imports
 from scale.many_objects import many_objects
+from scale.replication import replication
 from scale.servers import Options
 from scale.slow_reads import slow_reads
 from scale.versions import versions
@@ -30,6 +32,8 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "versions": versions,
     "many-objects": many_objects,
     "import": imports,
+    "backup": backups,
+    "replication": replication,
 }
 # Each of these takes longer than all the other benchmarks.
 ONLY_BY_NAME = ("many-objects", "import")
@@ -58,6 +62,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--objects", type=sizes, default="1000000,10000000", help="the sizes that many-objects compares")
     parser.add_argument("--import-keys", type=int, help="the small objects that import copies; default: 100000")
     parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
+    parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 50000")
+    parser.add_argument("--backup-mib", type=int, help="the MiB of large objects that backup copies; default: 1024")
     parser.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
     parser.add_argument("--publish", metavar="MACHINE", help="write the figures into bench/README.md, as those of this machine")
     return parser.parse_args()
@@ -65,8 +71,8 @@ def parse() -> argparse.Namespace:
 
 def main() -> None:
     given = parse()
-    import_sizes = (given.import_keys, given.import_mib)
-    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick, *import_sizes)
+    copied = (given.import_keys, given.import_mib, given.backup_keys, given.backup_mib)
+    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick, *copied)
     # The exception stops the servers and removes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     rows: dict[str, list[str]] = {name: [] for name in BENCHMARKS}

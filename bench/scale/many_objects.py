@@ -50,7 +50,9 @@ def idle_memory(options: Options, nodes: dict[int, Cluster]) -> Iterator[Figure]
 
 
 def anonymous_mib(pid: int) -> float:
-    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
+    """0 for a process that is ending."""
+    fields = Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()
+    return int(fields[0]) / 1024 if fields else 0
 
 
 def growth(options: Options, nodes: dict[int, Cluster], data: dict[int, Path]) -> Iterator[Figure]:

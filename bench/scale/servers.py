@@ -35,6 +35,8 @@ class Options:
     quick: bool
     import_keys: int | None = None
     import_mib: int | None = None
+    backup_keys: int | None = None
+    backup_mib: int | None = None
 
 
 class Servers:
@@ -99,12 +101,12 @@ class Cluster(Servers):
 
     def can_compare(self) -> bool:
         """Whether every node has read its rows since its start, and so knows the fingerprints that comparisons need."""
-        for endpoint in self.rest_endpoints:
-            request = urllib.request.Request(f"{endpoint}/v1/cluster", headers={"Authorization": f"Bearer {self.token}"})
-            with HTTP.open(request, timeout=60) as status:
-                if not json.load(status)["checked"]["read_through"]:
-                    return False
-        return True
+        return all(self.get("/v1/cluster", node)["checked"]["read_through"] for node in range(len(self.rest_endpoints)))
+
+    def get(self, path: str, node: int = 0) -> Any:
+        request = urllib.request.Request(self.rest_endpoints[node] + path, headers={"Authorization": f"Bearer {self.token}"})
+        with HTTP.open(request, timeout=60) as answer:
+            return json.load(answer)
 
 
 @contextmanager
@@ -148,12 +150,12 @@ def free_ports(nodes: int) -> list[int]:
     raise RuntimeError("no range of ports is free")
 
 
-def until(condition: Callable[[], bool], within_s: float = 600) -> None:
+def until(condition: Callable[[], bool], within_s: float = 600, every_s: float = 0.1) -> None:
     deadline = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline:
             raise RuntimeError(f"{condition.__name__} did not hold within {within_s} s")
-        time.sleep(0.1)
+        time.sleep(every_s)
 
 
 def cpu_ms(step: Step) -> float:

@@ -36,6 +36,8 @@ const PASSED_TO_SCALE: &[&str] = &[
     "--objects",
     "--import-keys",
     "--import-mib",
+    "--backup-keys",
+    "--backup-mib",
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {
