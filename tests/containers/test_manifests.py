@@ -6,6 +6,7 @@ The schemas come with the package `kubernetes-validate`; nothing is downloaded a
 import re
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import kubernetes_validate
@@ -23,7 +24,7 @@ def said(what):
 
 def manifests():
     documents = []
-    for path in sorted((DEPLOY / "kubernetes").glob("*.yaml")):
+    for path in [*sorted((DEPLOY / "kubernetes").glob("*.yaml")), DEPLOY / "backup/cronjob.yaml"]:
         if path.name != "kustomization.yaml":
             documents += [(path.name, document) for document in yaml.safe_load_all(path.read_text()) if document]
     return documents
@@ -43,7 +44,7 @@ def test_schemas():
             except kubernetes_validate.ValidationError as error:
                 raise AssertionError(f"{name} ({document['kind']}) for Kubernetes {version}: {error.message}") from error
     listed = yaml.safe_load((DEPLOY / "kubernetes" / "kustomization.yaml").read_text())["resources"]
-    assert sorted(listed) == sorted({name for name, _ in manifests()}), listed
+    assert sorted(listed) == sorted({name for name, _ in manifests()} - {"cronjob.yaml"}), listed
     said(f"{len(manifests())} manifests fit the schemas of Kubernetes {' and '.join(VERSIONS)}")
 
 
@@ -92,6 +93,25 @@ def test_pods_find_each_other():
     said("pods, services, secret and budget name each other as they should")
 
 
+def test_the_backup_finds_the_cluster_and_its_secret():
+    """tests/backups/test_schedules.py runs its commands."""
+    (job,) = of_kind("CronJob")
+    pod = job["spec"]["jobTemplate"]["spec"]["template"]
+    services = {service["metadata"]["name"]: service["spec"] for service in of_kind("Service")}
+    assert not any(service["selector"].items() <= pod["metadata"]["labels"].items() for service in services.values())
+    page = (ROOT / "docs/operate/backup-schedule.md").read_text()
+    (name,), keys = re.findall(r"kubectl create secret generic (\S+)", page), re.findall(r"--from-file=([\w-]+)", page)
+    secret = pod["spec"]["volumes"][0]["secret"]
+    for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
+        used = [(secret["secretName"], item["key"]) for item in secret["items"]]
+        used += [tuple(entry["valueFrom"]["secretKeyRef"].values()) for entry in container["env"] if "valueFrom" in entry]
+        assert sorted(used) == sorted((name, key) for key in keys), "people are told to make another secret"
+        (url,) = [entry["value"] for entry in container["env"] if entry["name"] == "HOLDFAST_REST_ENDPOINT"]
+        host, port = url.removeprefix("http://").split(":")
+        assert any((one["name"], one["port"]) == ("rest", int(port)) for one in services[host]["ports"])
+    said("the backup names the cluster's service and the secret of the manual, and no service selects its pod")
+
+
 def test_supervisors_allow_for_the_shutdown() -> None:
     """After the delay, requests may take 20 s and the last sync 15 s."""
     pod = of_kind("StatefulSet")[0]["spec"]["template"]["spec"]
@@ -111,22 +131,24 @@ def test_no_secret_is_shipped():
     said("no secret is among the manifests")
 
 
-def test_unit():
-    unit = DEPLOY / "holdfast.service"
-    text = unit.read_text()
-    assert {"Type=notify", "RestartPreventExitStatus=2 5"} <= set(text.splitlines())
+def test_units():
+    units = [DEPLOY / "holdfast.service", DEPLOY / "backup/holdfast-backup.service", DEPLOY / "backup/holdfast-backup.timer"]
+    node, backup, _ = (unit.read_text().splitlines() for unit in units)
+    assert {"Type=notify", "RestartPreventExitStatus=2 5"} <= set(node)
+    hardening = node[node.index("NoNewPrivileges=yes") : node.index("[Install]") - 1]
+    assert set(hardening) <= set(backup), "the backup is less confined than a node"
     if shutil.which("systemd-analyze") is None:
-        print("     skipped systemd-analyze is not here: the unit was not looked at", flush=True)
+        print("     skipped systemd-analyze is not here: the units were not looked at", flush=True)
         return
-    # The binary need not be installed where this runs.
-    copy = Path("/tmp") / "holdfast-unit-test" / unit.name
-    copy.parent.mkdir(exist_ok=True)
-    copy.write_text(re.sub(r"/usr/local/bin/holdfast", "/bin/true", text))
-    done = subprocess.run(["systemd-analyze", "verify", "--man=no", str(copy)], capture_output=True, text=True, timeout=60)
+    with tempfile.TemporaryDirectory() as directory:
+        copies = [Path(directory, unit.name) for unit in units]
+        for unit, copy in zip(units, copies):
+            # The binary need not be installed where this runs.
+            copy.write_text(unit.read_text().replace("/usr/local/bin/holdfast", "/bin/true"))
+        done = subprocess.run(["systemd-analyze", "verify", "--man=no", *copies], capture_output=True, text=True, timeout=60)
     ours = [line for line in done.stderr.splitlines() if "holdfast" in line]
     assert done.returncode == 0 and not ours, done.stderr
-    shutil.rmtree(copy.parent)
-    said("systemd understands the unit")
+    said("systemd understands the units")
 
 
 for name, test in list(globals().items()):

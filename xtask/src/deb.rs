@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Files of the repository, their places in the package, and their modes.
-const FILES: [(&str, &str, &str); 6] = [
+const FILES: [(&str, &str, &str); 9] = [
     ("deploy/debian/postinst", "DEBIAN/postinst", "755"),
     ("deploy/debian/prerm", "DEBIAN/prerm", "755"),
     ("deploy/debian/holdfast.toml", "etc/holdfast.toml", "644"),
@@ -23,6 +23,21 @@ const FILES: [(&str, &str, &str); 6] = [
     (
         "deploy/holdfast.toml",
         "usr/share/doc/holdfast/examples/holdfast.toml",
+        "644",
+    ),
+    (
+        "deploy/backup/holdfast-backup.service",
+        "usr/share/doc/holdfast/examples/holdfast-backup.service",
+        "644",
+    ),
+    (
+        "deploy/backup/holdfast-backup.timer",
+        "usr/share/doc/holdfast/examples/holdfast-backup.timer",
+        "644",
+    ),
+    (
+        "deploy/backup/holdfast-backup.env",
+        "usr/share/doc/holdfast/examples/holdfast-backup.env",
         "644",
     ),
     ("LICENSE", "usr/share/doc/holdfast/copyright", "644"),
