@@ -22,7 +22,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: objects are listed, but no node has their data"
-          do: "`holdfast repair --lost` lists them; restore them with `holdfast sync` from a backup, or delete them"
+          do: "`holdfast repair --lost` lists them; copy them from a restored backup, or delete them"
       - alert: HoldfastUnavailable
         expr: |
           sum by (front_end) (rate(holdfast_requests_total{status="503"}[5m]))

@@ -71,9 +71,7 @@ impl ClusterHealth<'_> {
                 "{} listed but cannot be read: no node has the data, or their master key was given up.",
                 counted(condition.count, "object is", "objects are")
             ),
-            advice:
-                "`holdfast repair --lost` lists them; restore them with `holdfast sync` from a backup, or delete them"
-                    .to_owned(),
+            advice: "`holdfast repair --lost` lists them; copy them from a restored backup, or delete them".to_owned(),
         });
         let is_one_down = self.members_up().count() + 1 == self.view.members.len();
         let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_one_down);

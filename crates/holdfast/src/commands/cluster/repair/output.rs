@@ -214,8 +214,7 @@ pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
     });
     let failure = if lost > 0 {
-        let advice =
-            "`holdfast repair --lost` lists them all; restore them with `holdfast sync` from a backup, or delete them";
+        let advice = "`holdfast repair --lost` lists them all; copy them from a restored backup, or delete them";
         let state = "lost objects stay listed, and reads of them fail".to_owned();
         Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
     } else {
