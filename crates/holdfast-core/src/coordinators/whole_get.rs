@@ -3,6 +3,7 @@
 //! It asks all possible stand-ins, and then all homes. In the other order, a handoff could move a write from a stand-in that
 //! has not answered yet to a home that has. It repairs nothing, and uses no digests.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::coordinators::current::{CurrentSearch, VersionAnswers};

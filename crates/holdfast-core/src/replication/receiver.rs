@@ -58,7 +58,10 @@ impl VersionChain {
         let is_null = offered.version.is_null();
         let hidden = self.hidden.take().filter(|_| is_null);
         let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
-        let is_same = (held.as_ref()).is_some_and(|own| own.summary == *offered && !(is_null && has_other_metadata));
+        // The date of a version with an id changes at its origin if its put is written a second time (rule V3).
+        let is_same = held.as_ref().is_some_and(|own| {
+            own.summary.is_same(offered) && !(is_null && (has_other_metadata || own.summary != *offered))
+        });
         let refusal = match &held {
             Some(own) if is_same && own.dot.tick > self.previous => Some(ReceiveStep::Present),
             Some(_) if !is_same && !is_null => Some(ReceiveStep::OtherContent),
@@ -187,6 +190,8 @@ mod tests {
         assert!(records.is_sorted_by_key(Record::rank));
         let step = VersionChain::new(None).offer(&facts(1, "other", 5), &records[0], false);
         assert_eq!(step, ReceiveStep::OtherContent);
+        let lifted = VersionChain::new(None).offer(&facts(1, "a", 6), &records[0], false);
+        assert_eq!(lifted, ReceiveStep::Present);
     }
 
     #[test]

@@ -382,6 +382,15 @@ impl Planted {
         Self::ListingBelieved,
     ];
 
+    /// The same for runs with replication.
+    pub const OF_REPLICATION: [Self; 5] = [
+        Self::SilentStandInIgnored,
+        Self::ReadTimeIgnored,
+        Self::AbsentDeletionUnwritten,
+        Self::EntryDroppedUnread,
+        Self::SurplusDeleted,
+    ];
+
     #[must_use]
     #[allow(clippy::missing_const_for_fn, reason = "const only when the feature is off")]
     pub fn is(self, planted: Option<Self>) -> bool {
