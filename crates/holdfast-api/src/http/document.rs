@@ -17,7 +17,15 @@ const DOCUMENT_WITHIN: Duration = Duration::from_secs(60);
 
 /// Parses a small JSON document. An empty body and `null` give the default.
 pub(crate) async fn document<T: serde::de::DeserializeOwned + Default>(body: Body) -> ApiResult<T> {
-    let Some(bytes) = receive(body).await? else {
+    large_document(body, DOCUMENT_BYTES_MAX).await
+}
+
+/// Like [`document`], with another limit. Only operators may send larger documents, because no budget covers them.
+pub(crate) async fn large_document<T: serde::de::DeserializeOwned + Default>(
+    body: Body,
+    bytes_max: usize,
+) -> ApiResult<T> {
+    let Some(bytes) = receive(body, bytes_max).await? else {
         return Ok(T::default());
     };
     let parsed: Result<Option<T>, _> = serde_json::from_slice(&bytes);
@@ -32,12 +40,15 @@ fn invalid(error: &dyn std::fmt::Display) -> Problem {
 
 /// Receives the body, and returns `None` if it is empty. The function is not generic, so that it is
 /// compiled once for all types of documents.
-async fn receive(body: Body) -> ApiResult<Option<Bytes>> {
-    let bytes = tokio::time::timeout(DOCUMENT_WITHIN, axum::body::to_bytes(body, DOCUMENT_BYTES_MAX)).await;
+async fn receive(body: Body, bytes_max: usize) -> ApiResult<Option<Bytes>> {
+    let bytes = tokio::time::timeout(DOCUMENT_WITHIN, axum::body::to_bytes(body, bytes_max)).await;
     let late = |_| Problem::bad_request("the body did not arrive within a minute", "send it again");
     let bytes = bytes.map_err(late)?.map_err(|error| {
         Problem::bad_request(
-            format!("the body did not arrive completely, or is larger than 64 KiB: {error}"),
+            format!(
+                "the body did not arrive completely, or is larger than {} KiB: {error}",
+                bytes_max / 1024
+            ),
             "send a small JSON document",
         )
     })?;

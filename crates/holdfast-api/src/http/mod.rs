@@ -21,7 +21,7 @@ pub use access_log::{ACCESS_TARGET, RequestInfo};
 pub(crate) use access_log::{AccessLogEntry, MeteredBody};
 pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection_info::ConnectionInfo;
-pub(crate) use document::document;
+pub(crate) use document::{document, large_document};
 pub(crate) use fair_shares::answer_costly;
 pub(crate) use grpc_status::status_in_trailers;
 pub(crate) use prometheus::metrics_page;

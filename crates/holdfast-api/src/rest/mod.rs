@@ -267,6 +267,8 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
         (Some("imports"), _) => "imports",
+        (Some("backup"), _) => "backup",
+        (Some("restore"), _) => "restore",
         (Some("orphans"), _) => "orphans",
         (Some("repair" | "lost-objects"), _) => "repair",
         (Some("free-space"), _) => "free-space",
@@ -300,6 +302,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
 fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
         .merge(import_resources())
+        .merge(backup_resources())
         .merge(version_resources())
         .merge(remote_resources())
         .routes(routes!(openapi::document))
@@ -401,6 +404,15 @@ fn import_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::imports::start, buckets::imports::change))
         .routes(routes!(buckets::imports::copy_keys))
         .routes(routes!(buckets::imports::finish))
+}
+
+fn backup_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(buckets::backups::settings))
+        .routes(routes!(buckets::backups::last, buckets::backups::report))
+        .routes(routes!(buckets::backups::restore_access))
+        .routes(routes!(buckets::backups::start_restore))
+        .routes(routes!(buckets::backups::finish_restore))
 }
 
 fn version_resources() -> OpenApiRouter<Arc<RestState>> {

@@ -44,6 +44,7 @@ const GRANT: &str = "grant";
         (name = "transfers", description = "Direct transfers from and to the nodes that store the data"),
         (name = "replication", description = "Keeping a copy of a bucket in another store. Needs the admin token or the root key"),
         (name = "imports", description = "Filling buckets from other S3 stores. Needs the admin token or the root key"),
+        (name = "backups", description = "Backups and restores. They need the admin token or the root key"),
         (name = "cluster", description = "Members, layout, location of keys, events, statistics and repair"),
         (name = "keys", description = "Access keys. Need the admin token or the root key"),
         (name = "health", description = "Health checks and metrics. Need no credentials"),

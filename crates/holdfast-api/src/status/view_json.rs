@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::types::backups::{BackupReport, KnownBackups};
 use holdfast_client::types::cluster::{
     Checked, ClusterJson, Facts, FindingJson, Forgetting, HintedPartitions, Many, MemberJson, RegisteredWithJson, Scrub,
 };
 use holdfast_client::types::status::Success;
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::admin::backups::history::BackupHistory;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
@@ -15,7 +18,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthSummary, MemberHealth};
+use super::health::{HealthSummary, MemberHealth, backup_text};
 use super::layout_change::role_name;
 use super::watch::NodeStats;
 use super::wording::why_name;
@@ -69,7 +72,32 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
             held_by: view.forgetting.held.map(|(node, _)| names.node(node)),
             held_because: view.forgetting.held.map(|(_, why)| why_name(why).into()),
         },
+        backup: backend.server.node().map(|_| known_backups(backend)),
     }
+}
+
+fn known_backups(backend: &Backend) -> KnownBackups {
+    let history = BackupHistory::cached(&backend.client.registry());
+    let [last, last_whole] = backup_reports(&history);
+    KnownBackups {
+        message: backup_text(&history, unix_ms()),
+        last,
+        last_whole,
+    }
+}
+
+/// The last backup and the last whole one.
+pub(crate) fn backup_reports(history: &BackupHistory) -> [Option<BackupReport>; 2] {
+    [&history.last, &history.last_whole].map(|backup| {
+        backup.as_ref().map(|backup| BackupReport {
+            archive: backup.archive.clone(),
+            began_ms: backup.began_ms,
+            is_whole: backup.is_whole,
+            versions: backup.versions,
+            bytes: backup.bytes,
+            age_s_max: Some(history.age_s_max()),
+        })
+    })
 }
 
 /// The cluster as a [`View`], with sorted field names.

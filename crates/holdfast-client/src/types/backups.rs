@@ -18,6 +18,9 @@ pub struct BackupSettings {
     /// Keys, users, roles, providers, webhooks, remotes and the names of encryption keys, in a format that has a version
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub access: Value,
+    /// Why no backup can be whole, apart from the gaps of buckets
+    #[serde(default)]
+    pub gaps: Vec<String>,
 }
 
 /// A bucket as a backup finds it
@@ -57,6 +60,16 @@ pub struct BackupReport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupStatus {
     pub status: Success,
+    pub last: Option<BackupReport>,
+    pub last_whole: Option<BackupReport>,
+}
+
+/// The last backups, as the status of a cluster shows them
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct KnownBackups {
+    #[cfg_attr(feature = "openapi", schema(example = "Last whole backup: 7 h ago, to /mnt/safe."))]
+    pub message: String,
     pub last: Option<BackupReport>,
     pub last_whole: Option<BackupReport>,
 }

@@ -67,6 +67,12 @@ pub struct BucketJson {
     /// Whether it is being filled from another store. Absent if not
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub importing: bool,
+    /// Whether it refuses clients until its restore is finished. Absent if not
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
+    /// Whether another cluster fills it, and clients only read it. Absent if not
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replica: bool,
     #[serde(flatten)]
     pub ownership: OwnershipJson,
     #[serde(flatten)]

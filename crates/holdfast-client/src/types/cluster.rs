@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use super::backups::KnownBackups;
 use super::status::Success;
 
 /// A member of the cluster
@@ -61,6 +62,8 @@ pub struct ClusterJson {
     pub clock_off_ms: Option<i64>,
     pub checked: Checked,
     pub forgetting: Forgetting,
+    /// Null on a gateway
+    pub backup: Option<KnownBackups>,
 }
 
 /// What a script should conclude. `ok`: nothing has failed. `degraded`: a node, disk, clock or

@@ -49,6 +49,8 @@ pub fn finding_kinds() -> Object {
         "writes_waiting",
         "events_waiting",
         "import_stalled",
+        "restore_unfinished",
+        "backup_old",
         "disk_low",
         "garbage_backlog",
         "certificate_expiring",

@@ -74,7 +74,7 @@ impl Remote {
         format!("{}\n{}", self.secret, self.address.encode())
     }
 
-    fn decode(stored: &str) -> Result<Self, ReadFault> {
+    pub fn decode(stored: &str) -> Result<Self, ReadFault> {
         let (secret, address) = stored.split_once('\n').ok_or(ReadFault::Damaged)?;
         Ok(Self {
             address: RemoteAddress::decode(address)?,

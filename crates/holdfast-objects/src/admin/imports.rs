@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::node::HandoverStage;
+use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::member::facts::Trust;
@@ -19,7 +20,7 @@ use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::copy::Inspected;
 use crate::imports::source::{ImportError, require_rights, set_has_versions, versioning_at};
-use crate::imports::state::{ImportOrders, ImportProgress, Verdict, forget_import};
+use crate::imports::state::{ImportOrders, ImportProgress, RESTORE_SETTING, Verdict, forget_import};
 use crate::records::RecordRef;
 use crate::remotes::{self, BucketSource};
 
@@ -133,7 +134,8 @@ pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
     let registry = backend.client.registry();
     let imported = registry
         .buckets()
-        .filter(|bucket| matches!(bucket.settings.import, ImportState::Running | ImportState::Finished));
+        .filter(|bucket| matches!(bucket.settings.import, ImportState::Running | ImportState::Finished))
+        .filter(|bucket| (registry.setting(&bucket_setting_name(bucket.settings.id, RESTORE_SETTING))).is_none());
     let buckets: Vec<Arc<Bucket>> = imported.cloned().collect();
     let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
     Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)

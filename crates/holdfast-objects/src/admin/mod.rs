@@ -1,5 +1,6 @@
-//! What only an operator does: replace secrets, change access keys, import buckets, and recover the objects of deleted buckets.
+//! What only an operator does: replace secrets, change access keys, import and restore buckets, and recover the objects of deleted buckets.
 
+pub mod backups;
 pub mod imports;
 pub mod keys;
 pub mod orphans;

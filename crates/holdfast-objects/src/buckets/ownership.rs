@@ -25,7 +25,7 @@ use crate::quotas::users::{create_within_limit, require_room_for_bucket};
 use crate::records::side_records::prepare_side_records;
 
 /// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
-const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
+pub(crate) const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
 const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
 
 /// The object ownership of a new bucket whose creator names none.

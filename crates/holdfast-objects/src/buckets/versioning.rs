@@ -111,7 +111,7 @@ impl VersioningChange {
 }
 
 /// Refuses a new bucket whose versioning contradicts its other settings, or which the cluster cannot have yet.
-pub(super) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
+pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
     if new.versioning.has_versions() || new.import != ImportState::Never {

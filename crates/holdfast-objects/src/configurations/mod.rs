@@ -47,6 +47,16 @@ impl Backend {
         if let Some(document) = document.filter(|document| kind.refuse_new_mistakes(document, None).is_err()) {
             kind.refuse_new_mistakes(document, self.configuration_document(bucket, kind).await?.as_deref())?;
         }
+        self.store_configuration(bucket, kind, document).await
+    }
+
+    /// Like [`Self::set_configuration`], but accepts the mistakes that an earlier release has stored, as a restore must.
+    pub(crate) async fn store_configuration(
+        &self,
+        bucket: &Bucket,
+        kind: &ConfigurationKind,
+        document: Option<&str>,
+    ) -> BackendResult<()> {
         let used_feature = document.zip(BucketFeature::of(kind));
         if let Some((document, feature)) = used_feature {
             self.prepare_for(kind.parse(document)?).await?;

@@ -38,9 +38,9 @@ const CLUSTER_KEYS_MAX: usize = 700;
 /// Stands in place of a cluster key whose master key was lost.
 const GIVEN_UP: SecretKey = [0; 32];
 /// Begins the salt of a named key that refuses unsigned reads. Keys of release 0.2.0 lack it.
-const SIGNED_ONLY: &str = "signed ";
+pub(crate) const SIGNED_ONLY: &str = "signed ";
 /// Exists if `aws/s3` refuses unsigned reads. That key has no row of its own.
-const DEFAULT_KEY_SIGNED_ONLY: &str = "encryption/default-key-signed-only";
+pub(crate) const DEFAULT_KEY_SIGNED_ONLY: &str = "encryption/default-key-signed-only";
 
 pub struct EncryptionKeys {
     client: ClusterClient,
@@ -303,7 +303,13 @@ impl EncryptionKeys {
 
     /// Creates a named key. An existing key is left unchanged.
     pub async fn create(&self, name: &str) -> BackendResult<()> {
-        let salt: Arc<str> = [SIGNED_ONLY, &hex(&random_bytes::<32>())].concat().into();
+        self.create_with(name, false).await
+    }
+
+    /// Like [`Self::create`]. Only a restored key of release 0.2.0 serves unsigned requests.
+    pub(crate) async fn create_with(&self, name: &str, serves_unsigned: bool) -> BackendResult<()> {
+        let mark = if serves_unsigned { "" } else { SIGNED_ONLY };
+        let salt: Arc<str> = [mark, &hex(&random_bytes::<32>())].concat().into();
         self.client
             .change_setting(&[NAMED_KEYS, name].concat(), |stored| {
                 Some(stored.unwrap_or(&salt).clone())

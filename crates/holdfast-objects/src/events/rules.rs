@@ -16,7 +16,7 @@ use crate::error::BackendResult;
 
 /// Release 0.2.0 sent AWS's form of message for MinIO's ARNs, too, and their receivers expect it. This
 /// setting of a bucket lists the webhooks of such rules. Without it, all stored rules are that old.
-const AWS_FORM_SETTING: &str = "notification-aws-form";
+pub(crate) const AWS_FORM_SETTING: &str = "notification-aws-form";
 
 /// Must succeed before a configuration is stored. It does nothing for other kinds. Without
 /// `checks_destinations`, a rule may name a webhook that is added later.

@@ -27,7 +27,7 @@ use crate::http_client::{self, HttpError};
 pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
 /// Gateways learn from a setting under this prefix that a webhook exists. Its value is [`EXISTS`], and
 /// after it the buckets whose backlog is full, with spaces between.
-const NAMES: &str = "webhook/";
+pub(crate) const NAMES: &str = "webhook/";
 const EXISTS: &str = "set";
 /// About 100 MiB on each of three nodes.
 const BACKLOG_MAX_DEFAULT: u64 = 100_000;

@@ -198,6 +198,9 @@ impl ImportProgress {
     }
 }
 
+/// The setting of a bucket that a restore has created.
+pub(crate) const RESTORE_SETTING: &str = "restore";
+
 fn progress_key(bucket: BucketId) -> String {
     format!("{bucket}/progress")
 }

@@ -13,7 +13,9 @@ use serde_json::json;
 use super::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
 
-const SETTING: &str = "oidc/providers";
+pub(crate) const SETTING: &str = "oidc/providers";
+/// Begins the setting that marks a provider as once deleted, so that no restore brings it back (rule M9).
+pub(crate) const DELETED_PREFIX: &str = "oidc/deleted/";
 /// Begins the stamp of a provider that was set since release 0.3.0. It is no field, because older
 /// servers refuse all providers if one has a field that they do not know.
 const STRICT: &str = "s";
@@ -71,8 +73,40 @@ pub async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
 
 /// Creates, replaces or deletes a provider.
 pub async fn set(client: &ClusterClient, name: &str, config: Option<&ProviderConfig>) -> RequestResult<()> {
+    if config.is_none() {
+        mark_deleted(client, name).await?;
+    }
     let stamp = [STRICT, &new_stamp()].concat();
-    let changed = |stored: Option<&Arc<str>>| with_change(parse(stored)?, name, config, &stamp);
+    change(client, |all| with_change(all, name, config, &stamp)).await
+}
+
+/// Adds a provider of a backup, unless one has this name.
+pub(crate) async fn create(
+    client: &ClusterClient,
+    name: &str,
+    config: ProviderConfig,
+    is_strict: bool,
+) -> RequestResult<()> {
+    let stamp = [if is_strict { STRICT } else { "" }, &new_stamp()].concat();
+    change(client, |all| {
+        if all.contains_key(name) {
+            return Ok(json!(all).to_string().into());
+        }
+        with_change(all, name, Some(&config), &stamp)
+    })
+    .await
+}
+
+pub(crate) async fn mark_deleted(client: &ClusterClient, name: &str) -> RequestResult<()> {
+    let setting = [DELETED_PREFIX, name].concat();
+    Ok(client.create_setting_once(setting, "true".into()).await?)
+}
+
+async fn change(
+    client: &ClusterClient,
+    edit: impl Fn(ProvidersByName) -> RequestResult<Arc<str>> + Sync,
+) -> RequestResult<()> {
+    let changed = |stored: Option<&Arc<str>>| edit(parse(stored)?);
     let stored = client
         .change_setting(SETTING, |stored| changed(stored).ok().or_else(|| stored.cloned()))
         .await?;
@@ -80,7 +114,7 @@ pub async fn set(client: &ClusterClient, name: &str, config: Option<&ProviderCon
     changed(stored.as_ref()).map(drop)
 }
 
-fn parse(text: Option<&Arc<str>>) -> Result<ProvidersByName, ReadFault> {
+pub(crate) fn parse(text: Option<&Arc<str>>) -> Result<ProvidersByName, ReadFault> {
     parse_setting(text.map_or("{}", |text| text))
 }
 

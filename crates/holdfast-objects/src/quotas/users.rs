@@ -24,7 +24,7 @@ use crate::backend::usage_meters::StoredUsage;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::page_of_keys;
 
-const SETTING_PREFIX: &str = "user-quota/";
+pub(crate) const SETTING_PREFIX: &str = "user-quota/";
 /// Every server holds all buckets in memory, and a listing reads them all, so one user must not slow that down.
 const BUCKETS_DEFAULT: u64 = 1_000;
 /// How long to wait for the last deletions to reach the slowest home, before the object count is trusted.

@@ -45,7 +45,8 @@ export async function show(main, { query, session, signal }) {
       buckets.map((one) => [
         [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")],
           one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")], versioningTag(one),
-          one.importing && [" ", session.manages_keys ? h("a", { class: "tag watch", href: "/console/imports" }, "importing") : h("span", { class: "tag watch" }, "importing")]],
+          one.importing && [" ", session.manages_keys ? h("a", { class: "tag watch", href: "/console/imports" }, "importing") : h("span", { class: "tag watch" }, "importing")],
+          (one.restoring || one.replica) && [" ", h("span", { class: "tag watch" }, one.replica ? "replica" : "restoring")]],
         ...figures.get(one.name),
         copies(one, signal),
         one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", one.user ?? "–", when(one.created),

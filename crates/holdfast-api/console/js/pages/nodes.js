@@ -8,9 +8,14 @@ import { spark } from "../spark.js";
 
 export function show(main, { signal }) {
   const sheet = h("div", { class: "sheet" });
+  const backup = h("p", { class: "dim" });
   put(main, h("div", { class: "head" }, h("h1", {}, "Nodes"),
-    h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.")), sheet);
-  const update = () => live.view && put(sheet, listed(live.view));
+    h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.")), sheet, backup);
+  const update = () => {
+    if (!live.view) return;
+    put(sheet, listed(live.view));
+    backup.textContent = live.view.backup?.message ?? "";
+  };
   on("view", update, signal);
   update();
 }

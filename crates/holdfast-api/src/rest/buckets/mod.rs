@@ -1,6 +1,7 @@
 //! The routes that create, list, look up and delete buckets. The submodules serve a bucket's
 //! configurations, expirations, ownership, policy and versioning, and the webhooks for its events.
 
+pub(super) mod backups;
 pub(super) mod configuration;
 pub(super) mod expirations;
 pub(super) mod imports;
@@ -167,6 +168,8 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         settings_version: bucket.settings.version,
         public: backend.is_public(bucket),
         importing: bucket.settings.import == ImportState::Running,
+        restoring: bucket.settings.import == ImportState::Restoring,
+        replica: bucket.settings.import == ImportState::Replica,
         ownership: ownership::ownership_json(&bucket.access),
         versions: settings_of(bucket),
     }

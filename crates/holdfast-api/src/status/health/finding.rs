@@ -56,6 +56,8 @@ pub(crate) enum FindingKind {
     WritesWaiting,
     EventsWaiting,
     ImportStalled,
+    RestoreUnfinished,
+    BackupOld,
     DiskLow,
     GarbageBacklog,
     CertificateExpiring,
@@ -89,6 +91,8 @@ impl FindingKind {
         Self::WritesWaiting,
         Self::EventsWaiting,
         Self::ImportStalled,
+        Self::RestoreUnfinished,
+        Self::BackupOld,
         Self::DiskLow,
         Self::GarbageBacklog,
         Self::CertificateExpiring,
@@ -128,6 +132,8 @@ impl FindingKind {
             Self::CopiesMissing => "copies_missing",
             Self::CatchingUp => "catching_up",
             Self::WritesWaiting => "writes_waiting",
+            Self::RestoreUnfinished => "restore_unfinished",
+            Self::BackupOld => "backup_old",
             Self::DiskLow => "disk_low",
             Self::GarbageBacklog => "garbage_backlog",
             Self::CertificateExpiring => "certificate_expiring",
@@ -164,6 +170,8 @@ impl FindingKind {
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
             Self::ImportStalled => "An import is stalled.",
+            Self::RestoreUnfinished => "A restore is unfinished.",
+            Self::BackupOld => "A backup is overdue.",
             Self::DiskLow => "Disk space is low.",
             Self::GarbageBacklog => "Deleted data is piling up.",
             Self::CertificateExpiring => "A certificate expires soon.",
@@ -179,7 +187,12 @@ impl FindingKind {
     pub(super) const fn leaves_data_sound(self) -> bool {
         matches!(
             self,
-            Self::DiskLow | Self::GarbageBacklog | Self::SpaceHeld | Self::SingleCopy | Self::FewerNodesThanCopies
+            Self::BackupOld
+                | Self::DiskLow
+                | Self::GarbageBacklog
+                | Self::SpaceHeld
+                | Self::SingleCopy
+                | Self::FewerNodesThanCopies
         )
     }
 
@@ -252,6 +265,11 @@ impl FindingKind {
             Self::CopiesMissing => "stop no other node until all nodes are up and have disk space",
             Self::CatchingUp => "stop no node until that is done; if it lasts, run `holdfast repair`",
             Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",
+            Self::RestoreUnfinished => {
+                "if `holdfast restore` no longer runs, repeat it to continue, or give up by `holdfast restore \
+                 --abandon --bucket BUCKET`"
+            }
+            Self::BackupOld => "run `holdfast backup create`, and check the log of the timer or job that should run it",
             Self::DiskLow => "enlarge the disk, or delete objects",
             Self::GarbageBacklog => {
                 "keep all nodes up, with right clocks, and let a change of the members finish; if \

@@ -8,6 +8,7 @@
 //! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
 //! those before the next comparison, so they are not reported.
 
+mod backups;
 mod conditions;
 mod copies;
 mod events;
@@ -32,6 +33,7 @@ use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
+use holdfast_objects::admin::backups::history::BackupHistory;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::encryption::key_report::MasterKeyState;
 use holdfast_objects::server::{ClusterView, MemberStatus};
@@ -40,6 +42,7 @@ use holdfast_store::DiskBytes;
 use super::layout_change::NamedBucket;
 use super::wording::join_names;
 
+pub(crate) use backups::backup_text;
 pub(crate) use copies::all_nodes_needed;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::raise_garbage_backlog;
@@ -56,6 +59,7 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
     /// This node's repair.
     pub(crate) repair: &'a RepairReport,
+    pub(crate) backups: &'a BackupHistory,
     pub(crate) now_ms: u64,
 }
 
@@ -148,6 +152,7 @@ impl ClusterHealth<'_> {
         let mut findings = self.member_findings();
         findings.extend(self.copy_findings());
         findings.extend(self.condition_findings());
+        findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();
         findings.extend(of_change);
         let members = &self.view.members;

@@ -11,6 +11,7 @@ use holdfast_core::types::ids::{ActorId, BucketId, NodeId, Tick};
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
+use holdfast_objects::admin::backups::history::BackupHistory;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::conditions::MemberConditions;
 use holdfast_objects::server::{ClusterView, MemberStatus};
@@ -45,6 +46,7 @@ struct Story {
     buckets: Vec<(&'static str, BucketSettings)>,
     reports: BTreeMap<NodeId, MemberReport>,
     repair: RepairReport,
+    backups: BackupHistory,
     edit: Option<LayoutEdit>,
 }
 
@@ -64,6 +66,7 @@ impl Story {
             buckets: Vec::new(),
             reports: (1..=nodes).map(|number| (NodeId(number), report.clone())).collect(),
             repair: RepairReport::default(),
+            backups: BackupHistory::default(),
             edit: None,
         }
     }
@@ -119,6 +122,7 @@ impl Story {
             buckets: &self.buckets,
             reports: &self.reports,
             repair: &self.repair,
+            backups: &self.backups,
             now_ms: NOW_MS,
         }
         .judge()

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
+use holdfast_objects::admin::backups::history::BackupHistory;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
 
@@ -121,6 +122,7 @@ impl WatchState {
             buckets: &named_buckets(&registry),
             reports: &reports,
             repair: &node.repair_report(),
+            backups: &BackupHistory::cached(&registry),
             now_ms: unix_ms(),
         }
         .judge()

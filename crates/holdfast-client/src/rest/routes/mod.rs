@@ -2,6 +2,7 @@
 //! describes the routes.
 
 mod access;
+mod backups;
 mod buckets;
 mod cluster;
 mod imports;

@@ -76,6 +76,11 @@ impl ClusterClient {
         Ok(row)
     }
 
+    /// All buckets, access keys and settings as a majority knows them, including the deleted ones.
+    pub async fn registry_entries(&self) -> Result<Vec<RegistryEntry>, ReadFault> {
+        self.read_entries("").await
+    }
+
     /// All rows of the system bucket with this prefix.
     pub(in crate::cluster) async fn read_entries(&self, prefix: &str) -> Result<Vec<RegistryEntry>, ReadFault> {
         let mut entries = Vec::new();

@@ -59,6 +59,17 @@ impl ClusterClient {
         }
     }
 
+    /// Writes a setting unless the cluster has ever had it, so that a removed one stays removed. Returns once the
+    /// setting holds everywhere.
+    pub async fn create_setting_once(&self, name: String, value: Arc<str>) -> Result<(), WriteError> {
+        let (row_key, value) = (setting_row_key(&name), Some(value));
+        let new = RegistryEntry::Setting(StoredSetting { name, value });
+        let create = |stored: Option<&RegistryEntry>| stored.is_none().then(|| new.clone());
+        let changed = self.change_entry(row_key.clone(), &create).await?;
+        self.await_holders(&row_key, changed.tick).await;
+        Ok(())
+    }
+
     /// Replaces the value of a setting by what `change` makes of it, which is at most
     /// `SETTING_BYTES_MAX` long. `change` is called again if another change comes first. Returns the
     /// new value once it holds everywhere.

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::error::{RequestError, RequestResult};
 use crate::oidc::{new_stamp, parse_setting};
 
-const PREFIX: &str = "role/";
+pub(crate) const PREFIX: &str = "role/";
 /// The tombstone of a deleted role. Without it, `issue.rs` could take the role's ARN for an invented one, and grant
 /// the parent key's own rights.
 const DELETED: &str = "null";
@@ -55,14 +55,8 @@ pub async fn list(client: &ClusterClient, start: &str) -> Result<Vec<(String, Op
 }
 
 /// Creates or replaces a role. Clients that it still trusts keep their stamps, and so their keys.
-pub async fn set(client: &ClusterClient, name: &str, mut role: StoredRole) -> RequestResult<()> {
-    role.trusted.values_mut().for_each(|stamp| *stamp = new_stamp());
-    if json!(role).to_string().len() > SETTING_BYTES_MAX {
-        return Err(RequestError::bad_request(
-            "a role may take 30 KiB",
-            "shorten its policy, or trust a group instead of many clients",
-        ));
-    }
+pub async fn set(client: &ClusterClient, name: &str, role: StoredRole) -> RequestResult<()> {
+    let role = with_new_stamps(role)?;
     let change = |stored: Option<&Arc<str>>| {
         let mut role = role.clone();
         let stored = stored.and_then(|text| parse_setting::<StoredRole>(text).ok());
@@ -73,6 +67,25 @@ pub async fn set(client: &ClusterClient, name: &str, mut role: StoredRole) -> Re
     };
     client.change_setting(&[PREFIX, name].concat(), change).await?;
     Ok(())
+}
+
+/// Stores a role, or for `None` its tombstone, unless the cluster has ever had one of this name.
+pub(crate) async fn create_once(client: &ClusterClient, name: &str, role: Option<StoredRole>) -> RequestResult<()> {
+    let value = json!(role.map(with_new_stamps).transpose()?).to_string();
+    Ok(client
+        .create_setting_once([PREFIX, name].concat(), value.into())
+        .await?)
+}
+
+fn with_new_stamps(mut role: StoredRole) -> RequestResult<StoredRole> {
+    role.trusted.values_mut().for_each(|stamp| *stamp = new_stamp());
+    if json!(role).to_string().len() > SETTING_BYTES_MAX {
+        return Err(RequestError::bad_request(
+            "a role may take 30 KiB",
+            "shorten its policy, or trust a group instead of many clients",
+        ));
+    }
+    Ok(role)
 }
 
 /// Returns whether the role has ever existed.

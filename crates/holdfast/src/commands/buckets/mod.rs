@@ -215,6 +215,16 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
             .map(rules::unsigned_writes),
     );
     lines.extend(bucket.public.then(|| "public   yes".to_owned()));
+    let states = [
+        (bucket.importing, "importing; see `holdfast import status`"),
+        (
+            bucket.restoring,
+            "restoring; it refuses clients until `holdfast restore` ends",
+        ),
+        (bucket.replica, "replica; clients only read it"),
+    ];
+    let state = states.into_iter().find(|(is_in, _)| *is_in);
+    lines.extend(state.map(|(_, state)| format!("state    {state}")));
     let lines: Vec<_> = lines.iter().map(|line| escape_control(line)).collect();
     let mut out = Printer::new(json);
     out.lines(lines.join("\n"), || info.into_json())?;

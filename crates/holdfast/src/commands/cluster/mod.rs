@@ -210,6 +210,7 @@ async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
             "headline": field!(cluster.headline).json(), "level": field!(cluster.level).json(),
             "verdict": field!(cluster.verdict).json(), "findings": field!(cluster.findings).json(),
             "unsafe_no_sync": field!(cluster.unsafe_no_sync).json(), "forgetting": field!(cluster.forgetting).json(),
+            "backup": field!(cluster.backup).json(),
         })
     })?;
     out.finish()?;
@@ -233,7 +234,7 @@ async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     Err(failure.exit(exit))
 }
 
-/// The headline, and below it each finding with its advice. Findings may share their advice.
+/// The headline, and below it each finding with its advice, and then the last backup. Findings may share their advice.
 fn status_text(cluster: &RestAnswer<ClusterJson>) -> String {
     let headline = field!(cluster.headline).if_sent();
     let mut lines = vec![escape_control(headline.unwrap_or(&cluster.sentence)).into_owned()];
@@ -244,6 +245,8 @@ fn status_text(cluster: &RestAnswer<ClusterJson>) -> String {
         let advice = format!("  do: {}", escape_control(&finding.what_to_do));
         lines.extend(given.insert(advice.clone()).then_some(advice));
     }
+    let backup = cluster.backup.as_ref();
+    lines.extend(backup.map(|backup| escape_control(&backup.message).into_owned()));
     lines.join("\n")
 }
 

@@ -22,6 +22,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_node::cluster::LeaseStats;
 use holdfast_objects::access::Caller;
+use holdfast_objects::admin::backups::history::BackupHistory;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use http::header::CONTENT_TYPE;
@@ -77,6 +78,12 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
         if let Some(running) = node.running() {
             store::write(&mut page, running);
         }
+        let last_whole = BackupHistory::cached(&app.backend.client.registry()).last_whole;
+        page.single(
+            "holdfast_backup_last_whole_timestamp_seconds",
+            "When the last whole backup of the cluster began. 0 if none is known.",
+            last_whole.map_or(0, |backup| backup.began_ms / 1_000),
+        );
         app.orphans.write(&mut page, &app.backend).await;
         page.single(
             "holdfast_lost_objects",

@@ -1,0 +1,210 @@
+//! The settings of backups and restores, and the report of the last backup.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use holdfast_client::types::backups::{
+    BackupBucket, BackupReport, BackupSettings, BackupStatus, FinishRestore, RestoreAccess, RestoredAccess,
+    RestoredBucket, StartRestore,
+};
+use holdfast_client::types::status::Success;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_objects::admin::backups::history::{BackupHistory, ReportedBackup};
+use holdfast_objects::admin::backups::restore_access::{self, AccessOptions};
+use holdfast_objects::admin::backups::restore_bucket::{self, BucketRestore, RestoreOutcome};
+use holdfast_objects::admin::backups::{BucketDefinition, export};
+use http::header::CACHE_CONTROL;
+use http::{HeaderName, HeaderValue};
+use tracing::info;
+
+use super::InBucket;
+use crate::http::{document, large_document};
+use crate::json::SortedJson;
+use crate::problem::{ApiResult, Problem};
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotThisNode, ReadFaults, WriteFaults};
+use crate::rest::{App, By};
+use crate::status::view_json::backup_reports;
+use crate::validation::create_bucket_request;
+
+/// Room for about 100,000 access keys with small policies.
+const ACCESS_BYTES_MAX: usize = 64 << 20;
+/// Room for a policy and every kind of configuration at their limits.
+const DEFINITION_BYTES_MAX: usize = 1 << 20;
+
+fn backup_status(history: &BackupHistory) -> SortedJson<BackupStatus> {
+    let [last, last_whole] = backup_reports(history);
+    SortedJson(BackupStatus {
+        status: Success::Success,
+        last,
+        last_whole,
+    })
+}
+
+fn restored_bucket(outcome: RestoreOutcome) -> SortedJson<RestoredBucket> {
+    SortedJson(RestoredBucket {
+        status: Success::Success,
+        is_continued: outcome.is_continued,
+        is_finished: outcome.is_finished,
+        inactive: outcome.inactive,
+        warnings: outcome.warnings,
+    })
+}
+
+/// Get the settings for a backup
+///
+/// Reads all buckets, access keys and settings from a majority. The answer has the secrets of keys, providers, webhooks
+/// and remotes, but none of the cluster's own.
+#[utoipa::path(
+    get, path = "/v1/backup/settings", operation_id = "backup_settings", tag = "backups",
+    responses((status = 200, description = "All that a backup keeps besides objects", body = BackupSettings), NotThisNode, ReadFaults)
+)]
+pub(crate) async fn settings(
+    State(app): App,
+    caller: By,
+) -> ApiResult<([(HeaderName, HeaderValue); 1], SortedJson<BackupSettings>)> {
+    caller.require_operator()?;
+    let now_ms = unix_ms();
+    let exported = export::read_settings(&app.backend).await?;
+    info!(by = caller.principal, "the keys and settings were read for a backup");
+    let buckets = exported.buckets.into_iter().map(|bucket| BackupBucket {
+        name: bucket.name,
+        versions: bucket.count.objects,
+        bytes: bucket.count.bytes,
+        gap: bucket.gap,
+        definition: bucket.definition,
+    });
+    let settings = SortedJson(BackupSettings {
+        status: Success::Success,
+        cluster_id: app.backend.server.view().cluster,
+        now_ms,
+        buckets: buckets.collect(),
+        access: exported.access,
+        gaps: exported.gaps,
+    });
+    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], settings))
+}
+
+/// Get the last backups
+#[utoipa::path(
+    get, path = "/v1/backup/last", operation_id = "last_backup", tag = "backups",
+    responses((status = 200, description = "The last backup, and the last whole one", body = BackupStatus), NotThisNode, ReadFaults)
+)]
+pub(crate) async fn last(State(app): App, caller: By) -> ApiResult<SortedJson<BackupStatus>> {
+    caller.require_operator()?;
+    Ok(backup_status(&BackupHistory::read(&app.backend).await?))
+}
+
+/// Report a backup
+///
+/// Status shows it, and warns when the last whole backup is too old. A report never replaces a whole backup that began
+/// later.
+#[utoipa::path(
+    put, path = "/v1/backup/last", operation_id = "report_backup", tag = "backups", request_body = BackupReport,
+    responses(
+        (status = 200, description = "The last backup, and the last whole one", body = BackupStatus),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn report(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<BackupStatus>> {
+    caller.require_operator()?;
+    let report: BackupReport = document(body).await?;
+    if report.archive.is_empty() || report.began_ms == 0 {
+        return Err(Problem::bad_request(
+            "a report needs `archive` and `began_ms`",
+            "name the archive, and the Unix millisecond at which the backup began",
+        ));
+    }
+    let backup = ReportedBackup {
+        archive: report.archive,
+        began_ms: report.began_ms,
+        is_whole: report.is_whole,
+        versions: report.versions,
+        bytes: report.bytes,
+    };
+    let history = BackupHistory::report(&app.backend, backup, report.age_s_max).await?;
+    Ok(backup_status(&history))
+}
+
+/// Restore keys, roles and other settings
+///
+/// What the cluster has or had under the same name stays as it is. Only a deleted encryption key is created anew.
+#[utoipa::path(
+    post, path = "/v1/restore/access", operation_id = "restore_access", tag = "backups", request_body = RestoreAccess,
+    responses(
+        (status = 200, description = "What was added, and what was kept", body = RestoredAccess),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn restore_access(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<RestoredAccess>> {
+    caller.require_operator()?;
+    app.backend.require_node("backups")?;
+    let asked: RestoreAccess = large_document(body, ACCESS_BYTES_MAX).await?;
+    let options = AccessOptions {
+        only_encryption_keys: asked.only_encryption_keys,
+        dry_run: asked.dry_run,
+    };
+    let outcome = restore_access::restore(&app.backend, asked.access, options).await?;
+    Ok(SortedJson(RestoredAccess {
+        status: Success::Success,
+        added: outcome.added,
+        kept: outcome.kept,
+        warnings: outcome.warnings,
+    }))
+}
+
+/// Begin the restore of a bucket
+///
+/// Creates the bucket with its settings. It refuses clients until the finish. It is 409 if the bucket exists, unless
+/// a restore with the same `source` has created it.
+#[utoipa::path(
+    put, path = "/v1/restore/buckets/{bucket}", operation_id = "start_restore", tag = "backups", params(InBucket),
+    request_body = StartRestore,
+    responses(
+        (status = 200, description = "The restore", body = RestoredBucket),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn start_restore(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<RestoredBucket>> {
+    caller.require_operator()?;
+    app.backend.require_node("backups")?;
+    let asked: StartRestore = large_document(body, DEFINITION_BYTES_MAX).await?;
+    let definition = BucketDefinition::parse(asked.definition)?;
+    create_bucket_request::validate(&bucket, &definition.new_bucket())?;
+    let restore = BucketRestore {
+        source: asked.source,
+        definition,
+        activate: asked.activate,
+        dry_run: asked.dry_run,
+    };
+    let outcome = restore_bucket::start(&app.backend, &caller, &bucket, restore).await?;
+    Ok(restored_bucket(outcome))
+}
+
+/// Finish the restore of a bucket
+///
+/// Clients may use the bucket afterwards, and it takes no more restored versions.
+#[utoipa::path(
+    post, path = "/v1/restore/buckets/{bucket}/finish", operation_id = "finish_restore", tag = "backups",
+    params(InBucket), request_body(content = Option<FinishRestore>),
+    responses(
+        (status = 200, description = "The restore", body = RestoredBucket),
+        BadRequest, NoSuchBucket, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn finish_restore(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<RestoredBucket>> {
+    caller.require_operator()?;
+    let asked: FinishRestore = document(body).await?;
+    create_bucket_request::validate(&bucket, &CreateBucket::default())?;
+    let outcome = restore_bucket::finish(&app.backend, &bucket, asked.abandon).await?;
+    Ok(restored_bucket(outcome))
+}

@@ -1,0 +1,108 @@
+//! What the cluster knows of its backups. Clients make backups and report them, so that status can tell their age.
+
+use std::sync::Arc;
+
+use holdfast_core::registry::Registry;
+use holdfast_node::clock::unix_ms;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::backend::Backend;
+use crate::error::RequestResult;
+
+const SETTING: &str = "backup/last";
+/// Status shows the archive's name in one line.
+const ARCHIVE_BYTES_MAX: usize = 200;
+/// With this limit, a daily backup may fail once without a warning.
+const AGE_S_DEFAULT: u64 = 2 * 86_400;
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedBackup {
+    pub archive: String,
+    pub began_ms: u64,
+    pub is_whole: bool,
+    pub versions: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupHistory {
+    pub last: Option<ReportedBackup>,
+    pub last_whole: Option<ReportedBackup>,
+    /// When the first backup began. The age counts from here while none was whole.
+    pub first_ms: Option<u64>,
+    /// `None`: no report has named a limit.
+    pub age_s_max: Option<u64>,
+}
+
+impl BackupHistory {
+    /// The history in this node's copy of the registry.
+    pub fn cached(registry: &Registry) -> Self {
+        Self::parse(registry.setting(SETTING))
+    }
+
+    /// The history as a majority has it.
+    pub async fn read(backend: &Backend) -> RequestResult<Self> {
+        backend.require_node("backups")?;
+        Ok(Self::parse(backend.client.confirmed_setting(SETTING).await?.as_ref()))
+    }
+
+    /// Adds a backup that has ended, and returns the history afterwards.
+    pub async fn report(backend: &Backend, mut backup: ReportedBackup, age_s_max: Option<u64>) -> RequestResult<Self> {
+        backend.require_node("backups")?;
+        let kept_bytes = backup.archive.floor_char_boundary(ARCHIVE_BYTES_MAX);
+        backup.archive.truncate(kept_bytes);
+        // A date in the future would silence the warning, and no later backup could replace it.
+        backup.began_ms = backup.began_ms.min(unix_ms());
+        let change = |stored: Option<&Arc<str>>| {
+            let mut history = Self::parse(stored);
+            history.add(&backup, age_s_max);
+            Some(json!(history).to_string().into())
+        };
+        Ok(Self::parse(
+            backend.client.change_setting(SETTING, change).await?.as_ref(),
+        ))
+    }
+
+    /// The age in seconds from which status warns. 0: it never does.
+    pub fn age_s_max(&self) -> u64 {
+        self.age_s_max.unwrap_or(AGE_S_DEFAULT)
+    }
+
+    /// Whether a whole backup is overdue. A cluster that never had a backup expects none.
+    pub fn is_overdue(&self, now_ms: u64) -> bool {
+        let since_ms = self.last_whole.as_ref().map(|whole| whole.began_ms).or(self.first_ms);
+        let age_s = since_ms.map(|since_ms| now_ms.saturating_sub(since_ms) / 1_000);
+        self.age_s_max() > 0 && age_s.is_some_and(|age_s| age_s > self.age_s_max())
+    }
+
+    fn add(&mut self, backup: &ReportedBackup, age_s_max: Option<u64>) {
+        if backup.is_whole && (self.last_whole.as_ref()).is_none_or(|known| known.began_ms <= backup.began_ms) {
+            self.last_whole = Some(backup.clone());
+        }
+        self.last = Some(backup.clone());
+        self.first_ms = self.first_ms.or(Some(backup.began_ms));
+        self.age_s_max = age_s_max.or(self.age_s_max);
+    }
+
+    /// An unreadable setting counts as none, so that it breaks neither status nor the next report.
+    fn parse(stored: Option<&Arc<str>>) -> Self {
+        let parsed = stored.and_then(|text| serde_json::from_str(text).ok());
+        parsed.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_setting_keeps_its_format() {
+        let stored = r#"{"age_s_max":60,"first_ms":5000,"last":{"archive":"/a","began_ms":9000,"bytes":2,"is_whole":false,"versions":1},"last_whole":null}"#;
+        let history = BackupHistory::parse(Some(&stored.into()));
+        assert_eq!(json!(history).to_string(), stored);
+        assert!(!history.is_overdue(65_000) && history.is_overdue(66_000));
+    }
+}

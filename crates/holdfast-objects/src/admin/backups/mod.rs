@@ -1,0 +1,18 @@
+//! All of a backup that is not an object: reads the registry for a backup, restores buckets and access from one, and
+//! remembers the last backups. The caller must have checked that the client is an operator.
+//!
+//! `definition.rs` and `access.rs` are the two documents that archives store, and `format.rs` has what they share.
+//! `catalog.rs` decides for each setting whether a backup keeps it. `translation.rs` adapts policies to another cluster
+//! or bucket name. docs/internals/format-backup-settings.md describes the documents.
+
+mod access;
+mod catalog;
+mod definition;
+pub mod export;
+mod format;
+pub mod history;
+pub mod restore_access;
+pub mod restore_bucket;
+mod translation;
+
+pub use definition::BucketDefinition;
