@@ -168,6 +168,13 @@ groups:
         annotations:
           summary: "an import makes no progress, and clients may be unable to read its bucket"
           do: "`holdfast import status` has the bucket and the cause"
+      - alert: HoldfastBackupOld
+        expr: max by (job) (holdfast_health_finding{kind="backup_old"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the last whole backup is older than its limit"
+          do: "`holdfast cluster status` has its age; run `holdfast backup create`, and check the timer or job that should run it"
       - alert: HoldfastMasterKeyMissing
         expr: max by (job) (holdfast_health_finding{kind="master_key_missing"}) == 1
         for: 1m

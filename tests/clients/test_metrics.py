@@ -39,6 +39,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastEventsWaiting": ({"holdfast_event_failures_total": "0+4"}, 20),
     "HoldfastEventQueueFull": (found("event_queue_full"), 20),
     "HoldfastImportStalled": (found("import_stalled"), 20),
+    "HoldfastBackupOld": (found("backup_old"), 20),
     "HoldfastExpiryFailing": ({"holdfast_lifecycle_failures_total": "0+1"}, 400),
     "HoldfastVersionsDiffer": (found("versions_differ"), 1500),
 }

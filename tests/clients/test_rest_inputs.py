@@ -31,6 +31,9 @@ VERSION_LISTINGS = ["list_objects", "list_versions", "plan_rewind"]
 LONG_AGO, FAR_AHEAD = "2001-01-01T00:00:00Z", "2999-01-01T00:00:00.000Z"
 IMPORT_NEEDS: dict[str, Json] = {"start_import": {".remote": "itself"}, "change_import": {".paused": True},
                                  "import_keys": {".keys": ["a"]}, "finish_import": {".abandon": True}}
+GOLDEN = Path(__file__).parents[2] / "crates/holdfast-api/tests/golden"
+SAVED_BUCKET, SAVED_ACCESS = (json.loads((GOLDEN / f"backup-{name}-1.json").read_text()) for name in ("bucket", "access"))
+SAVED_BUCKET |= {"configurations": {"lifecycle": SAVED_BUCKET["configurations"]["lifecycle"]}, "uses_encryption": False, "user": None}
 ORPHANED = make_orphans("orphaned", dict.fromkeys(("list/a", "list/b/c", "recover_orphan", "discard_orphan"), BODY))
 
 
@@ -107,6 +110,8 @@ def needs(op: str) -> Json:
         return {".keep_versions_days": 0}
     if op in IMPORT_NEEDS:
         return IMPORT_NEEDS[op]
+    if op == "start_restore":
+        return {".source": "probe", ".definition": SAVED_BUCKET}
     if op == "plan_rewind":
         return {"bucket": "locks", "to": LONG_AGO}
     if op in ("undelete_object", "restore_version", "version_lock", "change_version_lock"):
@@ -139,7 +144,7 @@ ok("set_remote", {".url": harness.S3_ENDPOINTS[0], ".access_key_id": harness.ACC
 def _(op: str, name: str) -> None:
     bucket = fresh()
     response = call(op, needs(op), bucket=bucket)
-    assert response.status_code == {"create_bucket": 201, "start_import": 502}.get(op, 404)
+    assert response.status_code == {"create_bucket": 201, "start_import": 502, "start_restore": 200}.get(op, 404)
     assert op in ("look_at_object", "start_import") or bucket in response.text
 
 
@@ -311,6 +316,37 @@ def _(op: str, name: str) -> None:
     assert call("read_object", bucket="abandoned", key="key-0").content == b"there"
     assert "being imported" in call("delete_bucket", bucket="abandoned").text
     assert [call(op, {name: abandons}, bucket="abandoned").status_code for abandons in (False, True)] == [409, 200]
+
+
+@probe("report_backup", ".archive .began_ms .is_whole .versions .bytes .age_s_max")
+def _(op: str, name: str) -> None:
+    report = {".archive": fresh(), ".began_ms": 1000, ".is_whole": True, ".versions": 2, ".bytes": 3, ".age_s_max": 0}
+    assert ok(op, report)["last_whole"][name[1:]] == report[name] == ok("last_backup")["last"][name[1:]]
+
+
+@probe("restore_access", ".access .only_encryption_keys .dry_run")
+def _(op: str, name: str) -> None:
+    role = fresh()
+    empty = dict.fromkeys(("keys", "user_quotas", "providers", "webhooks", "remotes", "encryption_keys"), {})
+    access = SAVED_ACCESS | empty | {"roles": {role: SAVED_ACCESS["roles"]["reader"]}, "default_object_ownership": None}
+    ok(op, {name: True} | {".access": access})
+    assert (role in json.dumps(ok("list_roles"))) == (name == ".access")
+
+
+@probe("start_restore", ".source .definition .dry_run .activate")
+def _(op: str, name: str) -> None:
+    given = needs(op) | {"bucket": fresh()}
+    assert ok(op, given | {".dry_run": True})["inactive"] == ["lifecycle"] and not ok(op, given)["is_continued"]
+    assert call(op, given | {".source": "another"}).status_code == 409
+    ok("finish_restore", bucket=given["bucket"])
+    assert ok(op, given | {".activate": ["lifecycle"]})["inactive"] == []
+
+
+@probe("finish_restore", ".abandon")
+def _(op: str, name: str) -> None:
+    bucket = fresh()
+    ok("start_restore", needs("start_restore"), bucket=bucket)
+    assert not ok(op, {name: True}, bucket=bucket)["is_finished"] and call("delete_bucket", bucket=bucket).ok
 
 
 @probe("change_bucket_ownership", ".user .object_ownership")
