@@ -18,12 +18,8 @@ use http::StatusCode;
 use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
-use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery};
+use crate::listing::{ListedVersion, SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery};
 use crate::version_names::own_name;
-
-/// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
-/// wasted on other keys.
-const SINGLE_KEY_ENTRIES: u32 = 64;
 
 /// The keys that a request is about.
 #[derive(Clone, Copy, Debug)]

@@ -53,8 +53,9 @@ pub mod quotas;
 // Layer: put, get, list, copy, delete and multipart uploads.
 pub mod operations;
 
-// Layer: the past of versioned buckets.
+// Layer: the past of versioned buckets, and versions on their way to or from a backup or a replica.
 pub mod history;
+pub mod portable;
 
 // Layer: sending buckets to other stores.
 pub mod replication;

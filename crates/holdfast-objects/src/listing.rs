@@ -59,6 +59,10 @@ pub async fn page_of_keys(
     client.list(list).await
 }
 
+/// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is
+/// wasted on other keys.
+pub(crate) const SINGLE_KEY_ENTRIES: u32 = 64;
+
 /// A rank above those of all versions.
 pub(crate) const TOP_RANK: VersionRank = VersionRank {
     dot: Dot {
@@ -78,6 +82,14 @@ pub struct VersionPosition {
 }
 
 impl VersionPosition {
+    /// The position before the newest version of a key.
+    pub(crate) fn top_of(key: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            below: Some(TOP_RANK),
+        }
+    }
+
     /// The version id marker for S3 clients: the last listed id, followed by its dot. The dot lets the listing resume
     /// at the right place even if the client has removed that version.
     pub fn version_marker(&self) -> Option<String> {
@@ -161,6 +173,14 @@ impl VersionPage {
             PageEntry::Object { key, record } => Some((key.as_str(), record)),
             PageEntry::CommonPrefix(_) => None,
         })
+    }
+
+    /// Drops the other keys from a page that was listed with `key` as its prefix.
+    pub(crate) fn of_key(mut self, key: &str) -> Self {
+        self.entries
+            .retain(|entry| matches!(entry, PageEntry::Object { key: its, .. } if its == key));
+        self.next = self.next.filter(|next| next.key == key && next.below.is_some());
+        self
     }
 
     pub fn prefixes(&self) -> impl Iterator<Item = &str> {

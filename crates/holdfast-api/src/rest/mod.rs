@@ -16,6 +16,7 @@ mod inputs;
 mod limited_keys;
 mod objects;
 mod openapi;
+mod portable;
 mod problem_responses;
 mod query;
 mod verified;
@@ -413,6 +414,9 @@ fn backup_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::backups::restore_access))
         .routes(routes!(buckets::backups::start_restore))
         .routes(routes!(buckets::backups::finish_restore))
+        .routes(routes!(portable::export_versions))
+        .routes(routes!(portable::export_bodies))
+        .routes(routes!(portable::restore_versions))
 }
 
 fn version_resources() -> OpenApiRouter<Arc<RestState>> {

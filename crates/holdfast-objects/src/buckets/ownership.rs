@@ -291,12 +291,17 @@ pub async fn set_bucket_acl(backend: &Backend, bucket: &Bucket, requested: &Requ
     Ok(())
 }
 
-fn admit(access: &BucketAccess, acl: &Acl) -> BackendResult<()> {
+pub(crate) fn refuse_public_acl(acl: &Acl, access: &BucketAccess) -> BackendResult<()> {
     if acl.is_public() && block_of(access).blocks_public_acls() {
         return Err(OperationError::Denied(
             "the ACL is public, and the bucket's public access block has BlockPublicAcls".into(),
         ));
     }
+    Ok(())
+}
+
+fn admit(access: &BucketAccess, acl: &Acl) -> BackendResult<()> {
+    refuse_public_acl(acl, access)?;
     if !ownership_of(access).has_acls() {
         let message = "The bucket does not allow ACLs. Use a bucket policy, or change the bucket's object ownership.";
         return Err(AccessControlListNotSupported.because(message).into());

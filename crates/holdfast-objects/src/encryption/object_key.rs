@@ -3,12 +3,14 @@
 
 use aws_lc_rs::aead::LessSafeKey;
 use base64_simd::STANDARD;
+use holdfast_core::types::content::ManifestPart;
 use holdfast_core::types::ids::{ObjectKey, PartId};
 use holdfast_node::random::unique_id;
 use holdfast_s3::encoding::binary::hex;
 use holdfast_s3::error::ErrorCode::{AccessDenied, InvalidRequest, KmsNotFound};
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::model::encryption::Encryption;
+use holdfast_s3::model::object_headers;
 
 use super::keyring::EncryptionKeys;
 use super::{SecretKey, cipher, derive};
@@ -17,6 +19,20 @@ use crate::error::{BackendResult, OperationError};
 
 /// Stands for the object itself, and for a body that was put in one piece.
 pub(crate) const WHOLE: PartId = PartId(0);
+
+/// Stands among the checksums of a part that was sealed under another id, and holds that id in hex. A part that a
+/// restore or a replica receives sealed needs a new id, because two bodies must never share chunks (rule D10).
+const KEY_ID_PAIR: &str = "holdfast-key-id";
+
+/// The id from which the key of a part derives.
+pub(crate) fn key_id_of(part: &ManifestPart) -> PartId {
+    let kept = object_headers::get(&part.checksums, KEY_ID_PAIR);
+    (kept.and_then(|hex| u128::from_str_radix(hex, 16).ok())).map_or(part.id, PartId)
+}
+
+pub(crate) fn keep_key_id(checksums: &mut Vec<(String, String)>, id: PartId) {
+    object_headers::set(checksums, KEY_ID_PAIR, format!("{:032x}", id.0));
+}
 
 pub(crate) struct BodyKey {
     key: SecretKey,

@@ -8,9 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart, StoredBody};
-use holdfast_core::types::ids::PartId;
-use holdfast_core::types::sealed::sealed_bytes;
+use holdfast_core::types::content::StoredBody;
 use holdfast_digest::BodyHasher;
 use holdfast_node::cluster::ChunkedWriter;
 use holdfast_s3::encoding::binary::hex;
@@ -24,7 +22,7 @@ use http::header::CONTENT_RANGE;
 use reqwest::Response;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::part_notes::{PartNotes, StoredPart};
+use super::part_notes::{PartNotes, StoredPart, body_of_parts};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceObject, SourceVersion};
 use crate::encryption::object_key::BodyKey;
@@ -97,7 +95,8 @@ impl BodyCopy<'_> {
         let summary = &object.version.summary;
         let count = summary.etag.rsplit('-').next().and_then(|count| count.parse().ok());
         let count = count.filter(|count| *count <= PART_NUMBER_MAX);
-        let mut notes = PartNotes::load(self.target, summary, count.unwrap_or(1)).await?;
+        let name = format!("{} {}", summary.version, summary.etag);
+        let mut notes = PartNotes::load(self.target, &name, count.unwrap_or(1)).await?;
         let key = match notes.key_headers() {
             Some(headers) => BodyKey::stored(&self.target.backend.keyring, headers, None)
                 .await?
@@ -143,22 +142,7 @@ impl BodyCopy<'_> {
             let digests = Vec::from_iter(parts.iter().map(|part| (part.size, part.md5.as_str())));
             self.read_again(&object, &digests).await?;
         }
-        let commit_deadline_ms = parts.iter().map(|part| part.commit_deadline_ms).min().unwrap_or(0);
-        let parts = parts.into_iter().map(|part| ManifestPart {
-            id: PartId(part.id),
-            number: part.number,
-            size: if key.is_some() {
-                sealed_bytes(part.size)
-            } else {
-                part.size
-            },
-            chunk_bytes: CHUNK_BYTES,
-            checksums: part.checksums,
-        });
-        let body = StoredBody::Chunked {
-            manifest: Manifest { parts: parts.collect() },
-            commit_deadline_ms,
-        };
+        let body = body_of_parts(parts, key.is_some());
         Ok(FetchedObject { object, body, key })
     }
 

@@ -7,17 +7,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, admit_write, plan_copy};
-use holdfast_core::types::amendment::{AmendedHeader, Amender, Amendment, Change};
-use holdfast_core::types::bucket::Versioning;
-use holdfast_core::types::condition::Unmet;
+use holdfast_core::types::amendment::{AmendedHeader, Change};
 use holdfast_core::types::content::Content;
 use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick, VersionId};
-use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE};
+use holdfast_core::types::import::{ImportedValue, LINE};
 use holdfast_core::types::lock::Lock;
-use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::types::record::Record;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::format::limit::ETAG_BYTES_MAX;
-use holdfast_core::wire::request::{PutValue, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::object_headers::sort_and_check;
 use holdfast_s3::model::tags::Tags;
@@ -27,14 +25,11 @@ use super::body::{BodyCopy, FetchedObject};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceObject, SourceVersion, id_at_source, unsupported};
 use super::state::Amount;
-use crate::attributes::{Attribute, Attributes, KeySource};
+use super::writes::{can_lock, is_locked};
+use crate::attributes::{Attribute, Attributes};
 use crate::encryption::object_key::WHOLE;
-use crate::error::OperationError;
-use crate::listing::{TOP_RANK, VersionPosition, VersionQuery, page_of_versions};
-use crate::records::{RecordRef, WriteOptions};
-
-/// The page size when one key is listed.
-const SINGLE_KEY_ENTRIES: u32 = 64;
+use crate::listing::{SINGLE_KEY_ENTRIES, VersionPosition, VersionQuery, page_of_versions};
+use crate::records::RecordRef;
 
 /// The versions whose metadata, tags and locks are compared, too. That takes a request for each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -187,11 +182,7 @@ impl KeyCopy<'_> {
             let record = self.record(VersionId::NULL).await?;
             return Ok(Vec::from_iter(HeldVersion::of(&EncodedRecord::of(&record))));
         }
-        let top = VersionPosition {
-            key: key.to_owned(),
-            below: Some(TOP_RANK),
-        };
-        let (mut held, mut next) = (Vec::new(), Some(top));
+        let (mut held, mut next) = (Vec::new(), Some(VersionPosition::top_of(key)));
         while let Some(after) = next {
             let query = VersionQuery {
                 prefix: key,
@@ -199,10 +190,9 @@ impl KeyCopy<'_> {
                 after,
                 count_max: SINGLE_KEY_ENTRIES.max(held.len() as u32),
             };
-            let page = page_of_versions(&backend.client, bucket, query).await?;
-            let own = page.encoded().filter(|(its, _)| *its == key);
-            held.extend(own.filter_map(|(_, record)| HeldVersion::of(record)));
-            next = page.next.filter(|next| next.key == key && next.below.is_some());
+            let page = page_of_versions(&backend.client, bucket, query).await?.of_key(key);
+            held.extend(page.encoded().filter_map(|(_, record)| HeldVersion::of(record)));
+            next = page.next;
         }
         Ok(held)
     }
@@ -236,10 +226,6 @@ impl KeyCopy<'_> {
         Ok(got.record)
     }
 
-    const fn can_lock(self, version: VersionId) -> bool {
-        matches!(self.target.bucket.settings.versioning, Versioning::Locked) && !version.is_null()
-    }
-
     /// Compares what listings do not show, and amends tags and locks.
     async fn inspect(self, own: &mut HeldVersion, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let version = own.summary.version;
@@ -260,11 +246,8 @@ impl KeyCopy<'_> {
         }
         own.is_outdated = !theirs.has_metadata_of(&sibling.content);
         self.report_lost_lock(&theirs, outcome);
-        for change in amendments(&theirs, &sibling.content, self.can_lock(version)) {
-            if !matches!(change, Change::Tags(_)) {
-                self.keep_key(&sibling.content.headers).await?;
-            }
-            match self.target.amend(amendment(version, sibling, change)).await {
+        for change in amendments(&theirs, &sibling.content, can_lock(self.target.bucket, version)) {
+            match self.target.amend_copy(version, sibling, change).await {
                 Err(error) if is_locked(&error) => {
                     outcome.problem = Some(format!("the source has shortened the retention of version {id}"));
                 }
@@ -277,7 +260,7 @@ impl KeyCopy<'_> {
     /// MinIO's folder objects are null versions that take a bucket's default retention, and have no bytes to protect.
     fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
         let SourceVersion { id, summary } = &theirs.version;
-        if theirs.lock.is_active(unix_ms()) && !self.can_lock(summary.version) && summary.size > 0 {
+        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket, summary.version) && summary.size > 0 {
             outcome.problem = Some(format!("version {id} is copied, but cannot be locked here"));
         }
     }
@@ -306,7 +289,9 @@ impl KeyCopy<'_> {
         };
         let value = self.fetch(theirs, outcome).await?;
         outcome.changes += 1;
-        self.put(summary.version, tick, summary.date_ms, value).await?;
+        self.target
+            .put_copy(summary.version, tick, summary.date_ms, value)
+            .await?;
         outcome.copied += Amount {
             versions: 1,
             bytes: summary.size,
@@ -340,14 +325,14 @@ impl KeyCopy<'_> {
             ));
         };
         self.report_lost_lock(&object, outcome);
-        let mut headers = object.stored_headers(self.can_lock(summary.version))?;
+        let mut headers = object.stored_headers(can_lock(self.target.bucket, summary.version))?;
         if let Some(key) = key {
             key.toggle_checksum(WHOLE, &mut headers);
             headers.extend_from_slice(&key.headers);
             headers = sort_and_check(headers).map_err(unsupported)?;
         }
         if Attributes::new(&headers).has::<Lock>() {
-            self.keep_key(&headers).await?;
+            self.target.keep_key(&headers).await?;
         }
         let etag = summary.etag.clone();
         Ok(ImportedValue::Object { etag, headers, body })
@@ -382,56 +367,10 @@ impl KeyCopy<'_> {
         }
         outcome.changes += 1;
         if version.is_null() {
-            return self.put(version, tick, 0, ImportedValue::Deletion).await;
+            return Ok(self.target.put_copy(version, tick, 0, ImportedValue::Deletion).await?);
         }
-        let removal = PutValue::Removal {
-            version,
-            bypasses_governance: false,
-            by_import: true,
-        };
-        match self.target.write(removal, WriteOptions::default()).await {
-            // A client has locked it meanwhile. The next pass reports that.
-            Err(error) if is_locked(&error) => Ok(()),
-            written => Ok(written.map(drop)?),
-        }
-    }
-
-    async fn put(self, version: VersionId, tick: Tick, date_ms: u64, value: ImportedValue) -> ImportResult<()> {
-        let imported = PutValue::Imported(Box::new(ImportedVersion {
-            version,
-            tick,
-            date_ms,
-            value,
-        }));
-        self.target.write(imported, WriteOptions::default()).await?;
+        // If a client has locked the version meanwhile, the next pass reports that.
+        self.target.remove_copy(version).await?;
         Ok(())
     }
-
-    /// Keeps the named key of a locked version from being deleted (rule V8).
-    async fn keep_key(self, headers: &[(String, String)]) -> ImportResult<()> {
-        if let KeySource::Named(id) = Attributes::new(headers).key_source() {
-            self.target.backend.note_locked_key(self.target.bucket, id).await?;
-        }
-        Ok(())
-    }
-}
-
-const fn amendment(version: VersionId, sibling: &Sibling, change: Change) -> Amendment {
-    Amendment {
-        version,
-        sibling: sibling.request,
-        change,
-        bypasses_governance: false,
-        by: Amender::Import,
-    }
-}
-
-const fn is_locked(error: &OperationError) -> bool {
-    matches!(
-        error,
-        OperationError::Write(WriteError {
-            fault: WriteFault::Unmet(Unmet::Locked),
-            ..
-        })
-    )
 }

@@ -5,6 +5,7 @@
 //! | `source.rs`, `source_object.rs`, `source_listing.rs` | ask the source, and read its answers |
 //! | `body.rs`, `part_notes.rs` | store and check a body, and continue a large one after a crash |
 //! | `copy.rs` | makes one key equal to the source's, by the plan of `holdfast_core::import` |
+//! | `writes.rs` | has the writes of a copy, which restores and replicas use, too |
 //! | `pass.rs` | walks both listings, and copies the keys that differ |
 //! | `serve.rs`, `serve_listing.rs` | answer clients from the source, or copy their key first |
 //! | `state.rs` | stores an operator's orders and the progress |
@@ -15,7 +16,7 @@
 
 mod body;
 pub(crate) mod copy;
-mod part_notes;
+pub(crate) mod part_notes;
 pub(crate) mod pass;
 pub(crate) mod serve;
 pub(crate) mod serve_listing;
@@ -23,3 +24,4 @@ pub(crate) mod source;
 mod source_listing;
 mod source_object;
 pub mod state;
+pub(crate) mod writes;

@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_core::import::VersionFacts;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::PartId;
+use holdfast_core::types::sealed::sealed_bytes;
 use holdfast_node::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 
-use super::source::{ImportError, ImportResult};
 use super::state::{delete_entry, entry_keys, import_bucket, read_entry, write_entry};
 use crate::attributes::StoredHeaders;
 use crate::backend::Backend;
 use crate::encryption::object_key::BodyKey;
+use crate::error::BackendResult;
 use crate::records::RecordRef;
 use crate::records::side_records::CONTENDED;
 
@@ -29,15 +31,32 @@ const ENTRIES_AT_ONCE: usize = 16;
 
 /// A part whose chunks are stored.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct StoredPart {
-    pub(super) id: u128,
-    pub(super) number: u16,
+pub(crate) struct StoredPart {
+    pub(crate) id: u128,
+    pub(crate) number: u16,
     /// Where it begins in the object.
-    pub(super) offset: u64,
-    pub(super) size: u64,
-    pub(super) md5: String,
-    pub(super) checksums: StoredHeaders,
-    pub(super) commit_deadline_ms: u64,
+    pub(crate) offset: u64,
+    pub(crate) size: u64,
+    /// Empty if the copy has no need of it.
+    pub(crate) md5: String,
+    pub(crate) checksums: StoredHeaders,
+    pub(crate) commit_deadline_ms: u64,
+}
+
+/// The body that consists of these parts.
+pub(crate) fn body_of_parts(parts: Vec<StoredPart>, is_sealed: bool) -> StoredBody {
+    let commit_deadline_ms = parts.iter().map(|part| part.commit_deadline_ms).min().unwrap_or(0);
+    let parts = parts.into_iter().map(|part| ManifestPart {
+        id: PartId(part.id),
+        number: part.number,
+        size: if is_sealed { sealed_bytes(part.size) } else { part.size },
+        chunk_bytes: CHUNK_BYTES,
+        checksums: part.checksums,
+    });
+    StoredBody::Chunked {
+        manifest: Manifest { parts: parts.collect() },
+        commit_deadline_ms,
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -47,7 +66,7 @@ struct PartNote {
     key_headers: StoredHeaders,
 }
 
-pub(super) struct PartNotes<'a> {
+pub(crate) struct PartNotes<'a> {
     backend: &'a Backend,
     /// `None`: the object has too few parts for notes.
     bucket: Option<Arc<Bucket>>,
@@ -58,9 +77,10 @@ pub(super) struct PartNotes<'a> {
 }
 
 impl<'a> PartNotes<'a> {
-    pub(super) async fn load(target: RecordRef<'a>, version: &VersionFacts, parts: u16) -> ImportResult<Self> {
+    /// `version` tells the object from the others of its key.
+    pub(crate) async fn load(target: RecordRef<'a>, version: &str, parts: u16) -> BackendResult<Self> {
         let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
-        let name = format!("{} {} {}", version.version, version.etag, target.key);
+        let name = format!("{version} {}", target.key);
         let mut notes = Self {
             backend,
             bucket: None,
@@ -87,20 +107,20 @@ impl<'a> PartNotes<'a> {
     }
 
     /// `None`: no part is stored yet.
-    pub(super) fn key_headers(&self) -> Option<&[(String, String)]> {
+    pub(crate) fn key_headers(&self) -> Option<&[(String, String)]> {
         self.loaded.first().map(|note| &note.key_headers[..])
     }
 
-    pub(super) fn take_parts(&mut self) -> BTreeMap<u16, StoredPart> {
+    pub(crate) fn take_parts(&mut self) -> BTreeMap<u16, StoredPart> {
         *self.count.get_mut() = self.loaded.len();
         let parts = self.loaded.drain(..).map(|note| (note.part.number, note.part));
         parts.collect()
     }
 
-    pub(super) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> ImportResult<()> {
+    pub(crate) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         // A key that hides digests must not have them beside its object (see `BodyKey`).
-        if key.is_some_and(BodyKey::hides_digests) {
+        if key.is_some_and(BodyKey::hides_digests) && !part.md5.is_empty() {
             return Ok(());
         }
         let note = PartNote {
@@ -113,7 +133,7 @@ impl<'a> PartNotes<'a> {
     }
 
     /// Deletes the notes. Fails if another copy has done so first, because that one may have committed these parts.
-    pub(super) async fn claim(&self) -> ImportResult<()> {
+    pub(crate) async fn claim(&self) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         let keys = entry_keys(self.backend, bucket, &self.prefix).await?;
         let is_complete = keys.len() >= self.count.load(Ordering::Relaxed);
@@ -123,6 +143,6 @@ impl<'a> PartNotes<'a> {
         if is_complete {
             return Ok(());
         }
-        Err(ImportError::Cluster(CONTENDED))
+        Err(CONTENDED)
     }
 }

@@ -35,6 +35,7 @@ use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceVersion, id_at_source};
 use super::state::{HELD_DELETIONS_MIN, ImportProgress};
+use super::writes::can_lock;
 use crate::attributes::StoredHeaders;
 use crate::error::{BackendResult, OperationError};
 use crate::records::RecordRef;
@@ -165,7 +166,7 @@ impl RecordRef<'_> {
         let summary = &theirs.version.summary;
         let is_same = HeldVersion::of(&EncodedRecord::of(own)).is_some_and(|held| held.summary.is_same(summary));
         let same = own.visible().filter(|_| is_same);
-        let can_lock = self.bucket.settings.versioning == Versioning::Locked && !summary.version.is_null();
+        let can_lock = can_lock(self.bucket, summary.version);
         if same.is_some_and(|own| {
             theirs.has_metadata_of(&own.content) && amendments(&theirs, &own.content, can_lock).is_empty()
         }) {

@@ -24,14 +24,14 @@ const PACE_BYTES_MIN: u64 = 5 * 64 * 1024;
 
 /// Why a body is given up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum SlowClient {
+pub(crate) enum SlowClient {
     /// The client sent nothing for too long.
     Stalled,
     /// Other bodies wait, and the client sends below the minimum rate.
     TooSlow,
 }
 
-pub(super) struct IdleTimeout<F> {
+pub(crate) struct IdleTimeout<F> {
     limit: Duration,
     /// Whether another body waits for the memory of this one.
     is_memory_wanted: F,
@@ -44,7 +44,7 @@ pub(super) struct IdleTimeout<F> {
 }
 
 impl<F: Fn() -> bool> IdleTimeout<F> {
-    pub(super) const fn new(limit: Duration, is_memory_wanted: F) -> Self {
+    pub(crate) const fn new(limit: Duration, is_memory_wanted: F) -> Self {
         Self {
             limit,
             is_memory_wanted,
@@ -56,12 +56,12 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
     }
 
     /// Counts received bytes.
-    pub(super) const fn took(&mut self, bytes: u64) {
+    pub(crate) const fn took(&mut self, bytes: u64) {
         self.pace_bytes += bytes;
     }
 
     /// The next item of `source`, or `None` at its end.
-    pub(super) async fn next<S>(&mut self, source: &mut S) -> Result<Option<S::Item>, SlowClient>
+    pub(crate) async fn next<S>(&mut self, source: &mut S) -> Result<Option<S::Item>, SlowClient>
     where
         S: Stream + Unpin,
     {

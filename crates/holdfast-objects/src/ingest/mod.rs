@@ -10,7 +10,7 @@
 //! anything.
 
 mod hashing;
-mod idle_timeout;
+pub(crate) mod idle_timeout;
 
 use std::sync::Arc;
 use std::time::Duration;

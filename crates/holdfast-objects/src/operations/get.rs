@@ -18,7 +18,7 @@ use super::{ObjectRef, ResponseBody};
 use crate::access::open_object::ShownSiblings;
 use crate::attributes::Attributes;
 use crate::encryption::blocks::BlockOpener;
-use crate::encryption::object_key::{BodyKey, WHOLE};
+use crate::encryption::object_key::{BodyKey, WHOLE, key_id_of};
 use crate::error::BackendResult;
 use crate::imports::serve::is_at_source;
 use crate::version_names::sibling_name;
@@ -114,7 +114,7 @@ impl ObjectRef<'_> {
     /// Streams `range` of a sibling's body. Every byte has passed its checksum, unless it comes from the bucket's
     /// source.
     pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
-        let (form, length) = (found.sibling.content.body, range.end - range.start);
+        let length = range.end - range.start;
         if is_at_source(&found.sibling) {
             let pieces = self
                 .unjudged()
@@ -127,11 +127,22 @@ impl ObjectRef<'_> {
         } else {
             (None, range)
         };
-        let mut reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, range);
+        Ok(ResponseBody::begin(self.reader(found, range), opener, length).await?)
+    }
+
+    /// Streams `range` of a sibling's body as it is stored, without opening its blocks.
+    pub(crate) async fn read_sealed(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
+        let length = range.end - range.start;
+        Ok(ResponseBody::begin(self.reader(found, range), None, length).await?)
+    }
+
+    fn reader(self, found: &FoundObject, stored: Range<u64>) -> BodyReader {
+        let form = found.sibling.content.body;
+        let mut reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, stored);
         if matches!(form, BodyForm::Manifest { .. }) {
             reader.on_loss(self.backend.lost.reporter(self.bucket, self.key, found.version));
         }
-        Ok(ResponseBody::begin(reader.charged_to(self.tenant()), opener, length).await?)
+        reader.charged_to(self.tenant())
     }
 
     /// Streams `range` of one part without reading the record, for a direct transfer.
@@ -180,7 +191,7 @@ impl FoundObject {
         for part in parts.iter_mut().flatten().filter(|_| self.is_sealed()) {
             part.size = plain_bytes(part.size);
             match &self.key {
-                Some(key) => key.toggle_checksum(part.id, &mut part.checksums),
+                Some(key) => key.toggle_checksum(key_id_of(part), &mut part.checksums),
                 None => part.checksums.clear(),
             }
         }
@@ -193,7 +204,7 @@ impl FoundObject {
 
     fn opener(&self, range: &Range<u64>) -> BackendResult<(BlockOpener, Range<u64>)> {
         let parts: Vec<_> = match self.parts()? {
-            Some(parts) => parts.iter().map(|part| (part.id, part.size)).collect(),
+            Some(parts) => parts.iter().map(|part| (key_id_of(part), part.size)).collect(),
             None => vec![(WHOLE, self.sibling.content.size)],
         };
         Ok(BlockOpener::new(

@@ -17,7 +17,7 @@ use holdfast_s3::model::versions::VersionName;
 use super::{FoundObject, ObjectRef};
 use crate::access::rights::Ruling;
 use crate::access::{Caller, WantedAction};
-use crate::attributes::{self, Attributes, KeySource, StoredHeaders, s3_lock};
+use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
 use crate::error::BackendResult;
 use crate::records::side_records::CONTENDED;
 use crate::version_names::sibling_name;
@@ -64,15 +64,7 @@ impl ObjectRef<'_> {
         }
         attributes::remove::<Lock>(headers);
         attributes::add(headers, &lock)?;
-        self.keep_key(headers).await
-    }
-
-    /// Pins the named encryption key of a version that is about to be locked, so that the key cannot be deleted.
-    async fn keep_key(self, headers: &[(String, String)]) -> BackendResult<()> {
-        match Attributes::new(headers).key_source() {
-            KeySource::Named(id) => Box::pin(self.backend.note_locked_key(self.bucket, id)).await,
-            KeySource::Cluster | KeySource::Customer => Ok(()),
-        }
+        self.unjudged().keep_key(headers).await
     }
 
     pub async fn lock(self) -> BackendResult<(VersionName, Lock)> {
@@ -124,7 +116,7 @@ impl ObjectRef<'_> {
                 return Err(InvalidRequest.because(message).into());
             }
             if locks {
-                self.keep_key(&found.sibling.content.headers).await?;
+                self.unjudged().keep_key(&found.sibling.content.headers).await?;
             }
             let read = (found.version, &found.sibling);
             if found.version.is_null() || self.amend(read, change.clone(), bypasses_governance).await? {

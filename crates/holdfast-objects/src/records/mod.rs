@@ -156,7 +156,6 @@ impl<'a> RecordRef<'a> {
 
     /// Reads every write that was acknowledged before the call, unless the gap is not empty (rule M11). It asks all members,
     /// so whoever wants one known write should try [`Self::read`] first. It returns the bodies of all siblings, or none.
-    #[allow(dead_code, reason = "exports and replication will call it")]
     pub(crate) async fn read_whole(self, bodies: WantedBodies) -> BackendResult<(GetOutcome, ReadGap)> {
         let get = Get {
             settings: self.bucket.settings,

@@ -11,10 +11,12 @@
 //! **Weak**: that also happens if a stale read returns a sibling that was replaced or deleted. And
 //! a side record stays if its homes do not answer while its object is deleted.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::bucket::{AttributeStore, Bucket};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{INLINE_BYTES_MAX, StoredBody};
@@ -24,18 +26,23 @@ use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::random_u128;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
+use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{RecordRef, WriteOptions};
-use crate::attributes::{Attributes, ChangeKind, MutableAttribute, SideLines};
+use crate::attributes::{Attributes, ChangeKind, MutableAttribute, SideLines, StoredHeaders};
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::SIDE_BUCKET;
+use crate::listing::{page_of_keys, visible_in};
 
 /// How long the answer to a deletion waits for the removal of a side record.
 const TIDIED_WITHIN: Duration = Duration::from_secs(1);
+
+/// For fewer keys, reading their side records costs less than listing those of the bucket.
+const LISTED_KEYS_MIN: usize = 8;
 
 /// The error for a change that lost to concurrent changes in every attempt.
 pub(crate) const CONTENDED: OperationError = OperationError::Write(WriteError {
@@ -136,6 +143,70 @@ impl SideRecord {
     }
 }
 
+/// Tells a reader of many keys which of them have side records, so that the others cost no request.
+pub(crate) enum SideIndex {
+    /// The keys of all side records of the bucket.
+    Listed(BTreeSet<String>),
+    /// Each key may have some.
+    Unknown,
+}
+
+/// The side records of one key.
+#[derive(Default)]
+pub(crate) struct KeyLines(Vec<(AmendedHeader, SideRecord)>);
+
+/// The attributes for which the bucket may have side records.
+fn side_fields(bucket: &Bucket) -> impl Iterator<Item = (AmendedHeader, &'static str)> + Send + use<> {
+    let has_acl_lines = reads_lines(bucket) && bucket.access.ownership.of_objects.is_some();
+    let tags = has_tag_lines(bucket).then_some((Tags::AMENDED, Tags::FIELD));
+    tags.into_iter()
+        .chain(has_acl_lines.then_some((Acl::AMENDED, Acl::FIELD)))
+}
+
+impl SideIndex {
+    /// `key_count`: how many keys the caller is going to read.
+    pub(crate) async fn read(backend: &Backend, bucket: &Bucket, key_count: usize) -> BackendResult<Self> {
+        if key_count < LISTED_KEYS_MIN || side_fields(bucket).next().is_none() {
+            return Ok(Self::Unknown);
+        }
+        let Some(side) = backend.client.bucket(SIDE_BUCKET).await? else {
+            return Ok(Self::Listed(BTreeSet::new()));
+        };
+        let page = page_of_keys(&backend.client, &side, &format!("{}/", bucket.settings.id), "").await?;
+        Ok(match page.next {
+            None => Self::Listed(visible_in(&page).map(|entry| entry.key.to_owned()).collect()),
+            Some(_) => Self::Unknown,
+        })
+    }
+
+    pub(crate) async fn lines_of(&self, record: RecordRef<'_>) -> BackendResult<KeyLines> {
+        let mut lines = KeyLines::default();
+        for (header, field) in side_fields(record.bucket) {
+            if matches!(self, Self::Listed(keys) if !keys.contains(&record.side_key(field))) {
+                continue;
+            }
+            match Box::pin(record.side_record(field)).await {
+                Err(OperationError::NoHiddenBucket(_)) => {}
+                side => lines.0.push((header, side?)),
+            }
+        }
+        Ok(lines)
+    }
+}
+
+impl KeyLines {
+    /// Changes a copy of the sibling's headers as if its lines were amendments.
+    pub(crate) fn apply(&self, sibling: &Sibling, headers: &mut StoredHeaders) {
+        for (header, side) in self.0.iter().filter(|(header, _)| !sibling.content.is_amended(*header)) {
+            match side.text_of(sibling) {
+                Some(text) if text.is_empty() => headers.retain(|(name, _)| name != header.name()),
+                Some(text) => object_headers::set(headers, header.name(), text),
+                None => {}
+            }
+        }
+    }
+}
+
 /// Must have succeeded once before a side record is read.
 pub(crate) async fn prepare_side_records(backend: &Backend) -> BackendResult<()> {
     let new = CreateBucket {
@@ -169,6 +240,11 @@ impl RecordRef<'_> {
         }
     }
 
+    fn side_key(self, field: &str) -> String {
+        let hash = blake3::hash(self.key.as_bytes());
+        format!("{}/{hash}/{field}", self.bucket.settings.id)
+    }
+
     pub(crate) async fn side_record(self, field: &str) -> BackendResult<SideRecord> {
         let bucket = self
             .backend
@@ -176,11 +252,7 @@ impl RecordRef<'_> {
             .bucket(SIDE_BUCKET)
             .await?
             .ok_or(OperationError::NoHiddenBucket(SIDE_BUCKET))?;
-        let key = format!(
-            "{}/{}/{field}",
-            self.bucket.settings.id,
-            blake3::hash(self.key.as_bytes())
-        );
+        let key = self.side_key(field);
         let got = RecordRef::new(self.backend, &bucket, &key)
             .read(None, WantedBodies::Newest)
             .await?;

@@ -106,6 +106,12 @@ impl Tags {
         Self(text.and_then(decoded_pairs).into_iter().flatten().collect())
     }
 
+    /// Whether an object could have been given the tags in this stored text.
+    #[must_use]
+    pub fn is_stored_form(text: &str) -> bool {
+        !text.is_empty() && decoded_pairs(text).is_some_and(|pairs| Self::checked(pairs, OF_OBJECT_MAX).is_ok())
+    }
+
     pub(crate) fn includes(&self, wanted: &Self) -> bool {
         wanted.0.iter().all(|(key, value)| self.0.get(key) == Some(value))
     }

@@ -16,6 +16,9 @@ pub const CONTENT_TYPE: &str = "application/vnd.holdfast.versions.v1";
 /// The query parameter that addresses a replica on the S3 port, and the header by which `HeadBucket` shows one.
 pub const REPLICA_PARAMETER: &str = "x-holdfast-replica";
 
+/// The most versions, deletions or wanted bodies in one request.
+pub const VERSIONS_PER_REQUEST_MAX: usize = 1_000;
+
 /// A version or a delete marker, without its body.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,0 +1,239 @@
+//! Writes the received versions and deletions of one key, oldest first, as [`VersionChain`] decides.
+//!
+//! **Invariant**: no lock is bypassed (rule M7).
+
+use futures_util::StreamExt;
+use holdfast_core::replication::{ReceiveStep, VersionChain};
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::content::Content;
+use holdfast_core::types::ids::{Tick, VersionId};
+use holdfast_core::types::import::ImportedValue;
+use holdfast_core::types::lock::Lock;
+use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::types::sealed::SEALED_HEADER;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::model::acl::Acl;
+use holdfast_s3::model::object_headers;
+use holdfast_s3::model::tags::Tags;
+use holdfast_s3::portable::{Frame, PortableVersion, VersionAddress, VersionReceipt};
+
+use super::receive_body::{
+    BodyReception, KeyFrames, ReceiveResult, Reception, UncommittedBody, Unstored, failed, refused,
+};
+use super::receive_checks::{CheckedVersion, check_address, check_version};
+use crate::attributes::{Attribute, Attributes};
+use crate::buckets::ownership::refuse_public_acl;
+use crate::imports::writes::{can_lock, is_locked};
+use crate::quotas::{QuotaDemand, WriteQuotas};
+use crate::records::RecordRef;
+
+/// The core allows a key as many siblings.
+const HIDDEN_SIBLINGS_MAX: usize = 100;
+
+pub(super) struct KeyWriter<'a, 'q> {
+    target: RecordRef<'a>,
+    reception: &'a Reception,
+    frames: KeyFrames<'q>,
+    chain: VersionChain,
+    /// The receipt for all later versions, because the chain lacks the rank of one whose record could not be read.
+    broken: Option<VersionReceipt>,
+}
+
+impl<'a, 'q> KeyWriter<'a, 'q> {
+    pub(super) fn new(target: RecordRef<'a>, reception: &'a Reception, frames: KeyFrames<'q>) -> Self {
+        Self {
+            target,
+            reception,
+            frames,
+            chain: VersionChain::new(reception.read_ms),
+            broken: None,
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Vec<VersionReceipt> {
+        let mut receipts = Vec::new();
+        while let Some(frame) = self.frames.next().await {
+            let outcome = match frame {
+                Frame::Version(version) => self.take_version(*version).await,
+                Frame::Deletion(address) => Box::pin(self.delete(&address)).await,
+                // This is the rest of a body that was not needed, or has failed.
+                _ => continue,
+            };
+            receipts.push(outcome.unwrap_or_else(|Unstored(receipt)| receipt));
+        }
+        receipts
+    }
+
+    async fn take_version(&mut self, offered: PortableVersion) -> ReceiveResult<VersionReceipt> {
+        let version = check_version(self.target.bucket, offered)?;
+        if self.reception.is_replica {
+            refuse_public_acl(&Attributes::new(&version.headers).get(), &self.target.bucket.access)?;
+        }
+        self.write(&version).await
+    }
+
+    async fn record(&self, version: VersionId) -> ReceiveResult<Record> {
+        let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
+        Ok(got.record)
+    }
+
+    async fn write(&mut self, version: &CheckedVersion) -> ReceiveResult<VersionReceipt> {
+        if let Some(receipt) = &self.broken {
+            return Ok(receipt.clone());
+        }
+        let record = self.record(version.facts.version).await;
+        let record = record.inspect_err(|Unstored(receipt)| self.broken = Some(receipt.clone()))?;
+        let (step, own) = if version.is_hidden_sibling {
+            let own = record.siblings().iter().find(|own| has_facts_of(version, own));
+            (self.chain.offer_hidden(&version.facts, &record), own)
+        } else {
+            let own = record.shown();
+            let has_other_metadata = own.is_some_and(|own| !has_metadata_of(version, &own.content));
+            (self.chain.offer(&version.facts, &record, has_other_metadata), own)
+        };
+        let tick = match (step, own) {
+            (ReceiveStep::Present, Some(own)) => return self.amend(version, own).await,
+            (step, _) => tick_of(step)?,
+        };
+        if record.siblings().iter().filter(|own| own.dot.tick == tick).count() >= HIDDEN_SIBLINGS_MAX {
+            return Err(refused(format!(
+                "A key may have {HIDDEN_SIBLINGS_MAX} hidden siblings."
+            )));
+        }
+        if version.facts.is_marker {
+            let (facts, headers) = (&version.facts, version.headers.clone());
+            let marker = ImportedValue::Marker { headers };
+            self.target.put_copy(facts.version, tick, facts.date_ms, marker).await?;
+            return Ok(VersionReceipt::Stored);
+        }
+        let body = self.store_body(version).await?;
+        self.commit(version, tick, body).await
+    }
+
+    async fn store_body(&mut self, version: &CheckedVersion) -> ReceiveResult<UncommittedBody> {
+        if self.reception.is_replica {
+            let demand = QuotaDemand::Object(version.facts.size, None);
+            WriteQuotas(self.target).check(demand).await?;
+        }
+        let reception = BodyReception {
+            target: self.target,
+            reception: self.reception,
+            version,
+            frames: &mut self.frames,
+        };
+        reception.store().await
+    }
+
+    async fn commit(
+        &self,
+        version: &CheckedVersion,
+        tick: Tick,
+        UncommittedBody { body, headers }: UncommittedBody,
+    ) -> ReceiveResult<VersionReceipt> {
+        let facts = &version.facts;
+        // A restore returns what the bucket held, even if that exceeded its quota.
+        let _admission = if self.reception.is_replica {
+            let demand = QuotaDemand::Object(facts.size, None);
+            Some(WriteQuotas(self.target).take(demand).await?)
+        } else {
+            None
+        };
+        if Attributes::new(&headers).has::<Lock>() {
+            self.target.keep_key(&headers).await?;
+        }
+        let etag = facts.etag.clone();
+        let object = ImportedValue::Object { etag, headers, body };
+        self.target.put_copy(facts.version, tick, facts.date_ms, object).await?;
+        Ok(VersionReceipt::Stored)
+    }
+
+    /// Gives a version that is here already the sender's tags, ACL and lock.
+    async fn amend(&self, version: &CheckedVersion, own: &Sibling) -> ReceiveResult<VersionReceipt> {
+        let (id, mut outcome) = (version.facts.version, Ok(VersionReceipt::Present));
+        for change in changes(&version.headers, &own.content, can_lock(self.target.bucket, id)) {
+            match Box::pin(self.target.amend_copy(id, own, change)).await {
+                Ok(true) => {}
+                Ok(false) => return Err(failed("The version has changed while it was amended. Send it again.")),
+                Err(error) if is_locked(&error) => {
+                    outcome = Err(refused(
+                        "The sender has shortened the retention. It holds here until its date, unless an operator \
+                         shortens it here, too.",
+                    ));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        outcome
+    }
+
+    async fn delete(&self, address: &VersionAddress) -> ReceiveResult<VersionReceipt> {
+        if !self.reception.is_replica {
+            return Err(refused("A restore deletes nothing."));
+        }
+        if !self.reception.may_delete {
+            return Err(refused(
+                "The key may not delete in the replica. Allow it s3:ReplicateDelete.",
+            ));
+        }
+        let id = check_address(&address.key, &address.id, &address.stamp)?;
+        if !id.is_null() && !self.target.bucket.settings.versioning.has_versions() {
+            return Ok(VersionReceipt::Present);
+        }
+        let record = self.record(id).await?;
+        if id.is_null() {
+            let tick = tick_of(self.chain.delete_null(&record))?;
+            self.target.put_copy(id, tick, 0, ImportedValue::Deletion).await?;
+        } else if !record.is_tombstone() && !self.target.remove_copy(id).await? {
+            return Err(refused(
+                "The version is gone at the sender, but is locked here. It stays until its lock ends.",
+            ));
+        }
+        Ok(match record.shown() {
+            Some(_) => VersionReceipt::Stored,
+            None => VersionReceipt::Present,
+        })
+    }
+}
+
+fn tick_of(step: ReceiveStep) -> ReceiveResult<Tick> {
+    Err(match step {
+        ReceiveStep::Write(tick) => return Ok(tick),
+        ReceiveStep::Present => Unstored(VersionReceipt::Present),
+        ReceiveStep::Outdated { read_ms } => Unstored(VersionReceipt::Outdated { read_ms }),
+        ReceiveStep::OtherContent => refused("The version id names other content here, which stays."),
+        ReceiveStep::Fixed => refused("The version is here, but in another order, and its lock forbids moving it."),
+        ReceiveStep::Removed => refused(
+            "The version was removed here. It can be stored again in about an hour, or after `holdfast cluster \
+             free-space`.",
+        ),
+    })
+}
+
+/// Compares what no amendment can change. Under a customer's key, that includes the seal.
+fn has_metadata_of(version: &CheckedVersion, own: &Content) -> bool {
+    let is_compared =
+        |(name, _): &&(String, String)| object_headers::is_stored(name) || version.is_sealed && name == SEALED_HEADER;
+    let theirs = version.headers.iter().filter(is_compared);
+    theirs.eq(own.headers.iter().filter(is_compared))
+}
+
+fn has_facts_of(CheckedVersion { facts, .. }: &CheckedVersion, own: &Sibling) -> bool {
+    (&facts.etag, facts.size, facts.date_ms) == (&own.content.etag, own.content.size, own.modified_ms())
+}
+
+fn changes(theirs: &[(String, String)], own: &Content, can_lock: bool) -> Vec<Change> {
+    let changed = |name| {
+        let text = object_headers::get(theirs, name);
+        (text != own.header(name)).then(|| text.unwrap_or_default().to_owned())
+    };
+    let mut changes = Vec::from_iter(changed(Tags::HEADER).map(Change::Tags));
+    changes.extend(changed(Acl::HEADER).map(Change::Acl));
+    if can_lock {
+        let (theirs, own) = (Attributes::new(theirs).get::<Lock>(), own.lock());
+        // No amendment returns a hold to the state in which it was never set.
+        let hold = theirs.legal_hold.or(own.legal_hold.map(|_| false));
+        changes.extend(hold.filter(|_| hold != own.legal_hold).map(Change::LegalHold));
+        changes.extend((theirs.retention != own.retention).then_some(Change::Retention(theirs.retention)));
+    }
+    changes
+}

@@ -1,0 +1,87 @@
+//! Converts between frames and the bytes of an HTTP body. Large data passes in both directions without a copy.
+
+use std::fmt::Display;
+use std::task::Poll;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_core::Stream;
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_s3::error::ErrorCode::{IncompleteBody, InvalidRequest};
+use holdfast_s3::portable::{Frame, FrameError, FrameReader};
+
+use crate::error::{BackendResult, OperationError};
+
+/// Shorter frames are joined up to this length, because each piece of an HTTP body costs a system call.
+const JOINED_BYTES: usize = 64 * 1024;
+
+/// The frames of a request's body.
+pub struct FrameSource<'a> {
+    pieces: BoxStream<'a, BackendResult<Bytes>>,
+    piece: Bytes,
+    reader: FrameReader,
+}
+
+impl<'a> FrameSource<'a> {
+    /// The stream must have an idle timeout of its own, as the bodies of all front ends do.
+    pub fn new<E: Display>(pieces: impl Stream<Item = Result<Bytes, E>> + Send + 'a) -> Self {
+        let broken = |error: E| IncompleteBody.because(format!("The body did not arrive: {error}."));
+        Self {
+            pieces: pieces.map_err(move |error| broken(error).into()).boxed(),
+            piece: Bytes::new(),
+            reader: FrameReader::default(),
+        }
+    }
+
+    /// The next frame. It returns [`Frame::End`] only if the body ends there, and fails if the body ends elsewhere.
+    pub async fn next(&mut self) -> BackendResult<Frame> {
+        loop {
+            match self.reader.next(&mut self.piece) {
+                Ok(Some(end @ Frame::End(_))) => return self.require_end().await.map(|()| end),
+                Ok(Some(frame)) => return Ok(frame),
+                Ok(None) => {}
+                Err(FrameError(why)) => return Err(malformed(why)),
+            }
+            let cut = || IncompleteBody.because("The stream of versions was cut off before its end. Send it again.");
+            self.piece = self.pieces.try_next().await?.ok_or_else(cut)?;
+        }
+    }
+
+    async fn require_end(&mut self) -> BackendResult<()> {
+        while self.piece.is_empty() {
+            match self.pieces.try_next().await? {
+                Some(piece) => self.piece = piece,
+                None => return Ok(()),
+            }
+        }
+        Err(malformed("bytes follow its end"))
+    }
+}
+
+pub(super) fn malformed(why: impl Display) -> OperationError {
+    let message = format!("The stream of versions is malformed: {why}.");
+    InvalidRequest.because(message).into()
+}
+
+/// The bytes of these frames. It never holds a frame back while it waits for the next.
+pub fn encode<'a>(frames: impl Stream<Item = Frame> + Send + 'a) -> BoxStream<'a, Bytes> {
+    let (mut frames, mut large) = (frames.boxed().fuse(), None);
+    let pieces = stream::poll_fn(move |context| {
+        if let Some(data) = large.take() {
+            return Poll::Ready(Some(data));
+        }
+        let mut joined = BytesMut::new();
+        while large.is_none() && joined.len() < JOINED_BYTES {
+            match frames.poll_next_unpin(context) {
+                Poll::Ready(Some(frame)) => match frame.encode(&mut joined) {
+                    Some(data) if data.len() < JOINED_BYTES / 2 => joined.put(data),
+                    data => large = data,
+                },
+                idle if joined.is_empty() => return idle.map(|_| None),
+                _ => break,
+            }
+        }
+        Poll::Ready(Some(joined.freeze()))
+    });
+    pieces.boxed()
+}
