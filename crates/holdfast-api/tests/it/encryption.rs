@@ -7,7 +7,7 @@ use crate::rest::request;
 use crate::server::Server;
 use crate::sign::{Call, base64, call};
 
-const SSE: &str = "x-amz-server-side-encryption";
+pub const SSE: &str = "x-amz-server-side-encryption";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const ARN: &str = "arn:aws:kms:us-east-1:000000000000:key/k";
 const BY_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
@@ -16,19 +16,19 @@ const BY_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerS
 const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement":
     [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::two/*"}]}"#;
 
-fn named(call: Call, id: &str) -> Call {
+pub fn named(call: Call, id: &str) -> Call {
     call.header(SSE, "aws:kms").header(KEY_ID, id)
 }
 
 /// With the key of 32 zeros, or of 32 ones.
-fn of_customer(call: Call, byte: u8) -> Call {
+pub fn of_customer(call: Call, byte: u8) -> Call {
     let md5 = ["cLyPS3KoaSFGi/joRB3OUQ==", "4Funlf7OsLF0HL+vKU+fkg=="][usize::from(byte)];
     call.header(&format!("{SSE}-customer-algorithm"), "AES256")
         .header(&format!("{SSE}-customer-key"), &base64(&[byte; 32]))
         .header(&format!("{SSE}-customer-key-md5"), md5)
 }
 
-fn ok(call: Call, server: &Server) -> Reply {
+pub fn ok(call: Call, server: &Server) -> Reply {
     let reply = call.s3(server);
     assert!((200..300).contains(&reply.status), "{}", reply.text());
     reply

@@ -20,6 +20,7 @@ mod operations;
 mod orphans;
 mod owners;
 mod policy_conditions;
+mod portable;
 mod provider;
 mod proxies;
 mod quotas;

@@ -2,4 +2,5 @@
 
 mod examples;
 mod fuzz;
+mod portable;
 mod reader;
