@@ -516,6 +516,12 @@ def _(op: str, name: str) -> None:
     assert call(op, {name: "no position"}).status_code == 400 and ok(op, {name: "lost/a"})["objects"] == []
 
 
+@probe("export_versions", "after")
+def _(op: str, name: str) -> None:
+    rest = call(op, {name: "/list/a"}).content
+    assert call(op, {name: "no position"}).status_code == 400 and b'"list/b/c"' in rest and b'"list/a"' not in rest
+
+
 @probe("chunks", "from limit")
 def _(op: str, name: str) -> None:
     assert [one["number"] for one in ok(op, {name: 1}, key="large")["chunks"]] == {"from": [1, 2], "limit": [0]}[name]
