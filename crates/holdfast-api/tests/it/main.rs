@@ -2,6 +2,7 @@
 
 mod access_log;
 mod admission;
+mod backup_settings;
 mod bad_input;
 mod client;
 mod conditions;
