@@ -32,7 +32,7 @@ pub fn smoke() -> Outcome {
 }
 
 /// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
-/// with versions, with imports, and in which the members change.
+/// with versions, with imports, with replication, and in which the members change.
 pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
     let fewer = racing / MEMBERS_DIVISOR;
     for (kind, count) in [
@@ -44,6 +44,8 @@ pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
         ("--members --versions", fewer),
         ("--imports", racing / IMPORTS_DIVISOR),
         ("--members --imports", fewer),
+        ("--replication", fewer),
+        ("--members --replication", fewer / 2),
     ] {
         let mut simulator = simulator()?;
         simulator

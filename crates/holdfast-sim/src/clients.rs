@@ -1,12 +1,41 @@
-//! What the phases of a run need from its clients, so that plain clients and those of versions share them.
+//! What the phases of a run need from its clients, so that all kinds of clients share them.
 
 use std::collections::BTreeMap;
 
+use holdfast_core::registry::bucket_id;
+use holdfast_core::types::bucket::{Bucket, BucketSettings, BucketState};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::ObjectCount;
 
 use crate::monitor::Monitor;
+use crate::rng::Rng;
 use crate::world::{ClientEvent, World};
+
+/// The row of a new bucket without versions, whose R and W are a majority.
+pub(crate) fn draw_bucket(rng: &mut Rng, name: &str, n: u8, may_be_sloppy: bool) -> Bucket {
+    Bucket {
+        name: name.to_owned(),
+        settings: BucketSettings {
+            id: bucket_id(name, 0),
+            version: 1,
+            shards: *rng.pick(&[1, 2, 4]),
+            n,
+            r: n / 2 + 1,
+            w: n / 2 + 1,
+            sloppy: may_be_sloppy && rng.per_mille(650),
+            strict: false,
+            versioning: Default::default(),
+            import: Default::default(),
+        },
+        owner: "somebody".to_owned(),
+        created_ms: 1,
+        conflict: Default::default(),
+        state: BucketState::Live,
+        deletions: 0,
+        access: Default::default(),
+        versions: Default::default(),
+    }
+}
 
 pub(crate) trait Clients {
     /// The first client begins to create the buckets.

@@ -201,6 +201,15 @@ pub enum Situation {
     /// A read had to copy its key first (rule M6).
     ReadsAfterCopy,
     ImportsFinished,
+    /// Listings of a whole bucket that named no gap, and those that named one.
+    WholeListings,
+    GapsNamed,
+    /// The replication job has kept an entry, because its read may have lacked the write.
+    EntriesWaited,
+    /// A request reached a replica late or twice.
+    RequestsDelayed,
+    /// A replica has refused a state that was read before the one that it has.
+    RequestsOutdated,
 }
 
 impl Situation {
@@ -384,8 +393,24 @@ impl Situation {
         Self::ImportsFinished,
     ];
 
+    /// What runs with replication must meet.
+    pub const OF_REPLICATION: [Self; 12] = [
+        Self::Operations,
+        Self::Faults,
+        Self::PowerCuts,
+        Self::WireRoundTrips,
+        Self::SloppyAcks,
+        Self::VersionsCopied,
+        Self::CopiesRemoved,
+        Self::WholeListings,
+        Self::GapsNamed,
+        Self::EntriesWaited,
+        Self::RequestsDelayed,
+        Self::RequestsOutdated,
+    ];
+
     /// One more than the number of the last situation.
-    const COUNT: usize = Self::ImportsFinished as usize + 1;
+    const COUNT: usize = Self::RequestsOutdated as usize + 1;
 }
 
 /// How often each situation was met.

@@ -32,7 +32,8 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
        cargo xtask sim --versions --seeds N | --seed S                the same with buckets that have versions and locks
        cargo xtask sim --imports --seeds N | --seed S                 the same with buckets that are being imported
-       cargo xtask sim --members [--rounds | --versions | --imports] --seeds N
+       cargo xtask sim --replication --seeds N | --seed S             the same with buckets that are replicated and backed up
+       cargo xtask sim --members [--rounds | --versions | --imports | --replication] --seeds N
                                                                       the same while operators change the members
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
@@ -151,6 +152,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         rounds: arguments.flag("--rounds"),
         versions: arguments.flag("--versions"),
         imports: arguments.flag("--imports"),
+        replication: arguments.flag("--replication"),
         members: arguments.flag("--members"),
         planted: arguments.value("--planted-fault").map(fault).transpose()?,
         ..RunOptions::default()
@@ -208,6 +210,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         rounds: arguments.flag("--rounds") || usual.rounds,
         versions: arguments.flag("--versions") || usual.versions,
         imports: arguments.flag("--imports") || usual.imports,
+        replication: arguments.flag("--replication") || usual.replication,
         members: arguments.flag("--members") || usual.members,
         ..RunOptions::default()
     };
@@ -230,6 +233,7 @@ fn all_faults() -> Vec<Planted> {
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
         &Planted::OF_IMPORTS,
+        &Planted::OF_REPLICATION,
     ]
     .concat()
 }
@@ -311,6 +315,7 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
     let kind = match (options.versions, options.rounds) {
+        _ if options.replication => " --replication",
         _ if options.imports => " --imports",
         (true, _) => " --versions",
         (false, true) => " --rounds",

@@ -312,6 +312,11 @@ impl SeedPlan {
         self
     }
 
+    /// The N of buckets in a run with locks. A lock needs three copies, so that one wrong clock is outvoted (rule V8).
+    pub(crate) fn n_with_locks(&self) -> u8 {
+        self.buckets.iter().map(|bucket| bucket.n).fold(3, u8::max)
+    }
+
     /// Founders and joiners.
     #[must_use]
     pub fn machines(&self) -> usize {

@@ -71,6 +71,11 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::RemovalUntold, 0),
     (Planted::RemovalBeforeCopy, 4),
     (Planted::ListingBelieved, 0),
+    (Planted::SilentStandInIgnored, 19),
+    (Planted::ReadTimeIgnored, 2),
+    (Planted::AbsentDeletionUnwritten, 4),
+    (Planted::EntryDroppedUnread, 0),
+    (Planted::SurplusDeleted, 0),
 ];
 
 /// The seed that caught a fault when the table was last updated.

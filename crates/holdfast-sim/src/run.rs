@@ -58,7 +58,7 @@ const EVENTS_MAX: u64 = 20_000_000;
 #[must_use]
 pub fn run(seed: u64, options: RunOptions) -> SeedReport {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        if options.rounds && !options.versions && !options.imports {
+        if options.rounds && !options.versions && !options.has_copies() {
             crate::rounds::run(seed, options)
         } else {
             Run::new(seed, options).into_report()
@@ -98,16 +98,19 @@ impl Run {
         let plan = options.plan(seed);
         let layout = layout(plan.members, plan.partition_bits);
         let world = World::new(&plan, layout, options.planted);
-        let workload: Box<dyn Clients> = if options.imports {
-            Box::new(ImportClients::new(&plan, options.planted))
+        let workload: Box<dyn Clients> = if options.has_copies() {
+            Box::new(ImportClients::new(&plan, options.planted, options.replication))
         } else if options.versions {
             Box::new(VersionClients::new(&plan, options.planted))
         } else {
             Box::new(Workload::new(&plan))
         };
         let mut monitor = Monitor::new(plan.machines(), Trace::new(options.detail));
-        monitor.versions = (options.versions || options.imports).then(VersionsTruth::default);
-        monitor.imports = options.imports.then(ImportsTruth::default);
+        monitor.versions = (options.versions || options.has_copies()).then(VersionsTruth::default);
+        monitor.imports = options.has_copies().then(ImportsTruth::default);
+        if let Some(truth) = &mut monitor.imports {
+            truth.is_replication = options.replication;
+        }
         monitor.trace.line(0, || format!("{plan:?}"));
         Self {
             seed,

@@ -17,6 +17,8 @@ pub struct RunOptions {
     pub versions: bool,
     /// Import buckets from a source, whatever `rounds` and `versions` say.
     pub imports: bool,
+    /// Replicate buckets and list them for a backup, whatever the three above say.
+    pub replication: bool,
     /// Change the members during the run.
     pub members: bool,
     /// Run only the safety phase, and only until the first violation.
@@ -32,19 +34,25 @@ impl RunOptions {
             rounds: Planted::OF_ROUNDS.contains(&fault),
             versions: Planted::OF_VERSIONS.contains(&fault),
             imports: Planted::OF_IMPORTS.contains(&fault),
+            replication: Planted::OF_REPLICATION.contains(&fault),
             members: Planted::OF_MEMBERS.contains(&fault),
             ..Self::default()
         }
     }
 
+    /// Whether jobs write imported versions in the run.
+    pub(crate) const fn has_copies(self) -> bool {
+        self.imports || self.replication
+    }
+
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
         let plan = SeedPlan::draw(seed);
         let mut plan = if self.members { plan.with_changes() } else { plan };
-        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions || self.imports) {
+        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions || self.has_copies()) {
             // Operators cannot lower a lock bucket below three copies (rule V8).
             changes.copies_min = changes.copies_min.map(|n| n.max(3));
         }
-        if self.imports {
+        if self.has_copies() {
             // An operator, the source, two jobs and three clients.
             plan.clients = 7;
         }
@@ -55,6 +63,8 @@ impl RunOptions {
     pub const fn situations(self) -> &'static [Situation] {
         if self.members {
             &Situation::OF_MEMBERS
+        } else if self.replication {
+            &Situation::OF_REPLICATION
         } else if self.imports {
             &Situation::OF_IMPORTS
         } else if self.versions {

@@ -64,6 +64,9 @@ pub fn check_row(truth: &mut ImportsTruth, coverage: &mut Coverage, change: &Row
     let Some(place) = place.filter(|place| place.bucket != SYSTEM_BUCKET) else {
         return Ok(());
     };
+    if truth.is_replication {
+        return Ok(());
+    }
     let (stage, key) = (truth.stage(place.bucket), truth.key(&place.object_key()));
     let name = |what: &str| format!("{:?}, version {}, {what}", place.key, place.version);
     let [before, after] = [&change.before, &change.after].map(|row| Some(decode_row(row.as_ref()?).ok()?.1));

@@ -17,6 +17,7 @@ pub mod lives;
 pub mod loaded;
 pub mod membership;
 pub mod replaced;
+pub mod replication;
 pub mod retries;
 #[cfg(test)]
 mod tests;
@@ -129,6 +130,14 @@ pub enum Promise {
     SourceAnswers,
     /// A copy removes only what the source has lost (rule M7).
     AbsenceProved,
+    /// A read that names no gap has every write that was acknowledged before it, or something newer (rule M11).
+    ReadsWhole,
+    /// After a last pass, a replica has the versions of its origin, in their order (rule M12).
+    ReplicaConverges,
+    /// What a client has deleted at the origin does not stay at the replica, or return there (rule M12).
+    DeletionsReplicated,
+    /// A replica keeps what its origin has merely lost (rule M12).
+    LossesStayLocal,
 }
 
 impl Promise {
@@ -156,6 +165,10 @@ impl Promise {
                 | Self::ClientWritesWin
                 | Self::ImportComplete
                 | Self::SourceAnswers
+                | Self::ReadsWhole
+                | Self::ReplicaConverges
+                | Self::DeletionsReplicated
+                | Self::LossesStayLocal
         )
     }
 }

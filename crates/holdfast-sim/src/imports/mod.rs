@@ -2,11 +2,12 @@
 //! meanwhile, and an operator finishes one import after the other.
 //!
 //! The jobs decide by `holdfast_core::import`, like the real one. Machines, faults and phases are those of
-//! [`crate::run`].
+//! [`crate::run`]. A run with replication has other scripts on the same stage (`replication/`).
 
 mod copy;
 mod disks;
 pub mod job;
+mod replication;
 mod requests;
 pub mod script;
 mod source;
@@ -15,26 +16,26 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use holdfast_core::registry::{bucket_id, system_settings};
-use holdfast_core::types::bucket::{
-    Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
-};
+use holdfast_core::registry::system_settings;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount};
 
-use crate::clients::Clients;
+use crate::clients::{Clients, draw_bucket};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
 use crate::rng::{Rng, Stream};
 use crate::trace_text;
 use crate::world::{ClientEvent, ClientIx, World};
+use replication::ReplicationScene;
 use script::{Player, Scene, Script, Wait};
 
-/// The operator, the source and two jobs come before the first client.
+/// The operator, the source and two jobs come before the first client. With replication, the first two are a backup and
+/// the delayed requests.
 const FIRST_CLIENT: usize = 4;
 
 pub(crate) struct ImportClients {
@@ -42,6 +43,7 @@ pub(crate) struct ImportClients {
     /// `None`: the script has ended.
     scripts: Vec<Option<(Script, Awaited)>>,
     has_changes: bool,
+    replicates: bool,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
 
@@ -52,15 +54,21 @@ enum Awaited {
 }
 
 impl ImportClients {
-    pub(crate) fn new(plan: &SeedPlan, planted: Option<Planted>) -> Self {
+    pub(crate) fn new(plan: &SeedPlan, planted: Option<Planted>, replicates: bool) -> Self {
         let mut rng = Rng::new(plan.seed, Stream::Workload);
-        let buckets = draw_buckets(plan, &mut rng);
+        let draw = if replicates {
+            replication::draw_buckets
+        } else {
+            draw_buckets
+        };
+        let buckets = draw(plan, &mut rng);
         let mut scene = Scene::new(rng, planted, system_settings(plan.members), buckets);
-        scene.commit_ms = plan.plain_commit_ms();
+        (scene.commit_ms, scene.replication) = (plan.plain_commit_ms(), ReplicationScene::new(plan));
         Self {
             scene: Rc::new(RefCell::new(scene)),
             scripts: (0..plan.clients).map(|_| None).collect(),
             has_changes: plan.changes.is_some(),
+            replicates,
             counts: BTreeMap::new(),
         }
     }
@@ -120,29 +128,10 @@ fn draw_buckets(plan: &SeedPlan, rng: &mut Rng) -> Vec<Bucket> {
         ("suspended", Versioning::Suspended),
         ("locked", Versioning::Locked),
     ];
-    // A lock needs three copies (rule V8).
-    let n = plan.buckets.iter().map(|bucket| bucket.n).fold(3, u8::max);
-    let bucket = |(name, versioning): (&str, Versioning)| Bucket {
-        name: name.to_owned(),
-        settings: BucketSettings {
-            id: bucket_id(name, 0),
-            version: 1,
-            shards: *rng.pick(&[1, 2, 4]),
-            n,
-            r: n / 2 + 1,
-            w: n / 2 + 1,
-            sloppy: rng.per_mille(650),
-            strict: false,
-            versioning,
-            import: ImportState::Running,
-        },
-        owner: "somebody".to_owned(),
-        created_ms: 1,
-        conflict: Conflict::Newest,
-        state: BucketState::Live,
-        deletions: 0,
-        access: BucketAccess::default(),
-        versions: BucketVersions::default(),
+    let bucket = |(name, versioning)| {
+        let mut bucket = draw_bucket(rng, name, plan.n_with_locks(), true);
+        (bucket.settings.versioning, bucket.settings.import) = (versioning, ImportState::Running);
+        bucket
     };
     kinds.into_iter().map(bucket).collect()
 }
@@ -168,6 +157,13 @@ impl Clients for ImportClients {
     }
 
     fn begin_all(&mut self, world: &mut World) {
+        if self.replicates {
+            self.start(0, world, 1_000, replication::origin::keep_backing_up);
+            self.start(1, world, 500, replication::replica::keep_delivering);
+            (2..FIRST_CLIENT).for_each(|client| self.start(client, world, 1_000, replication::job::keep_sending));
+            let clients = FIRST_CLIENT..self.scripts.len();
+            return clients.for_each(|client| self.start(client, world, 1_000, replication::origin::keep_writing));
+        }
         self.start(0, world, 1_000, finish_all);
         self.start(1, world, 500, source::keep_changing);
         (2..FIRST_CLIENT).for_each(|client| self.start(client, world, 1_000, job::keep_copying));
@@ -196,6 +192,9 @@ impl Clients for ImportClients {
     }
 
     fn probe_reads(&mut self, world: &mut World) {
+        if self.replicates {
+            return self.start(FIRST_CLIENT, world, 1_000, replication::job::last_passes);
+        }
         self.start(FIRST_CLIENT, world, 1_000, requests::probe_reads);
     }
 
@@ -238,6 +237,10 @@ impl Clients for ImportClients {
     }
 
     fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
+        if self.replicates {
+            replication::check_disks(&self.scene.borrow(), world, monitor);
+            return BTreeMap::new();
+        }
         disks::check(&self.scene.borrow(), world, monitor)
     }
 }

@@ -14,6 +14,7 @@ use holdfast_core::types::ids::{ActorId, BucketId, ObjectKey, RequestId, Version
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Answer, Get, GetOutcome, ObjectCount, Request, WantedBodies, WriteFault};
 
+use super::replication::ReplicationScene;
 use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::rng::Rng;
@@ -37,6 +38,7 @@ pub struct Scene {
     pub(super) has_clients: bool,
     /// What each attempt at a copy has written, by the actor of its dot.
     pub(super) copied: BTreeMap<ActorId, WrittenObject>,
+    pub(super) replication: ReplicationScene,
     pub(super) counts: BTreeMap<BucketId, ObjectCount>,
     pub(super) situations: Vec<Situation>,
     pub(super) findings: Vec<(Promise, String)>,
@@ -81,6 +83,7 @@ impl Scene {
             commit_ms: u64::MAX,
             has_clients: true,
             copied: BTreeMap::new(),
+            replication: ReplicationScene::default(),
             counts: BTreeMap::new(),
             situations: Vec::new(),
             findings: Vec::new(),

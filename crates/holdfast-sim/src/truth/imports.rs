@@ -8,6 +8,8 @@ use holdfast_core::types::ids::{BucketId, Dot, ObjectKey, VersionId};
 
 #[derive(Debug, Default)]
 pub struct ImportsTruth {
+    /// The copies come from another bucket of the run, so the checkers of imports do not apply to them.
+    pub is_replication: bool,
     keys: BTreeMap<ObjectKey, ImportedKey>,
     stages: BTreeMap<BucketId, Stage>,
 }

@@ -15,6 +15,7 @@
 mod durable;
 pub mod imports;
 mod index_set;
+pub mod replication;
 mod uploads;
 pub mod versions;
 

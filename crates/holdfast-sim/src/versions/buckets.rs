@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, system_settings};
-use holdfast_core::types::bucket::{
-    Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
-};
+use holdfast_core::types::bucket::{Bucket, BucketSettings, BucketState, Versioning};
 use holdfast_core::types::ids::{BucketId, ObjectKey, RequestId, VersionId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::version::VersionRank;
@@ -13,6 +11,7 @@ use holdfast_core::wire::registry_change::{BucketDeletion, RegistryRow};
 use holdfast_core::wire::request::{Answer, PutOutcome, Request};
 
 use super::call::{AfterLook, Call, Task, truth};
+use crate::clients::draw_bucket;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
@@ -134,34 +133,13 @@ impl Buckets {
             ("strict", *rng.pick(&[Off, Enabled, Enabled, Locked])),
             ("doomed", *rng.pick(&[Enabled, Locked])),
         ];
-        // A lock needs three copies, so that one wrong clock is outvoted (rule V8).
-        let n = plan.buckets.iter().map(|bucket| bucket.n).fold(3, u8::max);
+        let n = plan.n_with_locks();
         let all = kinds.into_iter().enumerate().map(|(number, (name, versioning))| {
             let (strict, is_doomed) = (name == "strict", name == "doomed");
             // Once its name is used again, nodes take a bucket to have the default N, and repair no further copies.
             let n = if is_doomed { N_DEFAULT } else { n };
-            let row = Bucket {
-                name: name.to_owned(),
-                settings: BucketSettings {
-                    id: bucket_id(name, 0),
-                    version: 1,
-                    shards: *rng.pick(&[1, 2, 4]),
-                    n,
-                    r: n / 2 + 1,
-                    w: n / 2 + 1,
-                    sloppy: !strict && !is_doomed && rng.per_mille(650),
-                    strict,
-                    versioning,
-                    import: Default::default(),
-                },
-                owner: "somebody".to_owned(),
-                created_ms: 1,
-                conflict: Conflict::Newest,
-                state: BucketState::Live,
-                deletions: 0,
-                access: BucketAccess::default(),
-                versions: BucketVersions::default(),
-            };
+            let mut row = draw_bucket(rng, name, n, !strict && !is_doomed);
+            (row.settings.strict, row.settings.versioning) = (strict, versioning);
             KnownBucket {
                 number,
                 rows: vec![row],

@@ -14,6 +14,7 @@ mod member_races;
 mod members;
 mod one_key;
 mod planted;
+mod replication;
 mod slow_disk;
 mod small_cluster;
 mod traffic;

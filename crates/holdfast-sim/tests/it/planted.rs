@@ -40,6 +40,7 @@ fn every_hunted_fault_has_a_recorded_seed() {
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
         &Planted::OF_IMPORTS,
+        &Planted::OF_REPLICATION,
     ]
     .concat()
     {
