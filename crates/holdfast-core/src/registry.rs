@@ -238,6 +238,11 @@ impl Registry {
         self.settings.get(name)?.value.as_ref()
     }
 
+    /// The names of all settings, including those that were removed.
+    pub fn setting_names(&self) -> impl Iterator<Item = &str> {
+        self.settings.values().map(|setting| setting.name.as_str())
+    }
+
     /// The entry of a row, unless it is a deleted bucket or key.
     #[must_use]
     pub fn entry(&self, row_key: &str) -> Option<RegistryEntry> {

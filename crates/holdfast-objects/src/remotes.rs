@@ -1,7 +1,8 @@
 //! Remotes, which are other S3 stores, and the requests that read from them.
 //!
-//! **Invariants.** Only an operator names an address. Servers only read from a remote. A gateway never has its
-//! secret, and asks a node to sign each request (`holdfast-node/src/cluster/remotes.rs`).
+//! **Invariants.** Only an operator names an address. This module only reads; `replication/target.rs` alone writes
+//! to a remote. A gateway never has its secret, and asks a node to sign each read
+//! (`holdfast-node/src/cluster/remotes.rs`).
 //!
 //! **Weak:** a remote that is deleted while an import starts leaves that import without a source, until the remote
 //! is set again.
@@ -285,7 +286,7 @@ fn validated(mut remote: Remote) -> RequestResult<Remote> {
             "give only the authority that signed the store's certificate",
         );
     }
-    match RemoteClients::build(&remote.address) {
+    match RemoteClients::build(&remote.address, false) {
         Ok(_) => Ok(remote),
         Err(error) => refuse(
             &format!("the remote is unusable: {error}"),

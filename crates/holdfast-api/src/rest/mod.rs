@@ -264,6 +264,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("webhooks"), _) => "webhooks",
         (Some("remotes"), _) => "remotes",
         (Some("replicas"), _) => "replicas",
+        (Some("replication"), _) => "replication",
         (Some("encryption-keys"), _) => "encryption-keys",
         (Some("roles"), _) => "roles",
         (Some("oidc"), _) => "oidc",
@@ -434,6 +435,8 @@ fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::remotes::list))
         .routes(routes!(buckets::remotes::set, buckets::remotes::delete))
         .routes(routes!(buckets::remotes::key))
+        .routes(routes!(buckets::replication::list))
+        .routes(routes!(buckets::replication::order_pass))
         .routes(routes!(buckets::replicas::create))
         .routes(routes!(buckets::replicas::promote))
 }

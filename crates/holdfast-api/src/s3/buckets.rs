@@ -5,6 +5,7 @@ use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::buckets::ownership;
 use holdfast_objects::quotas::users::require_deletable;
+use holdfast_objects::replication::target::{ITSELF, ORIGIN_HEADER, origin_id};
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::Unset;
@@ -58,6 +59,10 @@ impl Call {
             ImportState::Replica => headers::set(response.headers_mut(), REPLICA_PARAMETER, "open"),
             ImportState::Promoted => headers::set(response.headers_mut(), REPLICA_PARAMETER, "promoted"),
             _ => {}
+        }
+        let origin = headers::value(&self.request.head.headers, ORIGIN_HEADER);
+        if origin.is_some_and(|origin| origin == origin_id(&self.app.backend, bucket.settings.id)) {
+            headers::set(response.headers_mut(), REPLICA_PARAMETER, ITSELF);
         }
         Ok(response)
     }

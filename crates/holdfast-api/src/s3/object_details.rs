@@ -1,4 +1,4 @@
-//! Adds the response headers that report an object's version, encryption, tags and expiry.
+//! Adds the response headers that report an object's version, encryption, tags, expiry and replication.
 //!
 //! Tags and expiry are left out if they cannot be read within a short timeout. A read must not fail because
 //! of them, and a committed write must not be reported as failed.
@@ -6,13 +6,16 @@
 use std::time::Duration;
 
 use holdfast_core::types::ids::{UploadId, VersionId};
+use holdfast_core::types::import::ImportState;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::attributes::{Attributes, shown_encryption};
 use holdfast_objects::configurations::BucketFeature;
 use holdfast_objects::operations::{CommittedObject, ObjectRef};
+use holdfast_objects::replication::status::version_status;
 use holdfast_objects::version_names::own_name;
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
+use holdfast_s3::configuration::replication::STATUS_HEADER;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::model::encryption::{CONTEXT_HEADER, CUSTOMER_MD5_HEADER};
 use holdfast_s3::model::tags::Tags;
@@ -59,6 +62,16 @@ impl Call {
 
     pub(super) async fn add_sibling_headers(&self, object: ObjectRef<'_>, sibling: &Sibling, response: &mut HeaderMap) {
         self.add_encryption_headers(&sibling.content.headers, response);
+        let ObjectRef {
+            backend, bucket, key, ..
+        } = object;
+        if BucketFeature::Replication.is_in(bucket) || bucket.settings.import == ImportState::Replica {
+            let status = version_status(backend, bucket, key, sibling.modified_ms(), object.version.is_none());
+            // The box keeps replication from enlarging the future of every get.
+            if let Some(status) = Box::pin(status).await {
+                headers::set(response, STATUS_HEADER, status);
+            }
+        }
         if object.bucket.access.features == 0 && !Attributes::of(sibling).has::<Tags>() {
             return;
         }

@@ -48,6 +48,7 @@ pub fn finding_kinds() -> Object {
         "catching_up",
         "writes_waiting",
         "events_waiting",
+        "replication_behind",
         "import_stalled",
         "restore_unfinished",
         "backup_old",

@@ -20,7 +20,7 @@ pub use encryption::shown_encryption;
 pub(crate) use encryption::{KeyRecipe, KeySource, Seal, is_of_encryption};
 pub use lock::{lock_of, retention_of, s3_lock};
 pub use queue::{BucketBacklog, WebhookBacklog};
-pub(crate) use queue::{ChangeKind, EventMessage, QueuedChange};
+pub(crate) use queue::{ChangeKind, EventMessage, QueuedKey};
 pub(crate) use side_lines::SideLines;
 
 use holdfast_core::types::amendment::AmendedHeader;

@@ -12,25 +12,30 @@ pub(crate) struct EventMessage(pub(crate) String);
 
 /// A write that waits to be replicated.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct QueuedChange {
+pub(crate) struct QueuedKey {
     /// Empty if the entry cannot be parsed.
     pub(crate) key: String,
     pub(crate) kind: ChangeKind,
+    /// The version id as clients see it. It is `null` for a new version if the outcome of the write is unknown.
+    pub(crate) version: String,
+    /// `None`: the outcome of the write is unknown.
+    pub(crate) dot: Option<String>,
     /// The tick of the write, or a lower one if its outcome is unknown.
     pub(crate) tick: u64,
 }
 
-/// A text is a version id as clients see it.
-#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ChangeKind {
     #[default]
     Put,
-    /// A delete marker, or the deletion of an object in a bucket without versioning.
+    Marker,
+    /// The deletion of an object in a bucket without versioning.
     Deletion,
-    Removal(String),
+    /// The removal of a version by its id.
+    Removal,
     /// Tags, ACL or lock have changed.
-    Amendment(String),
+    Amendment,
 }
 
 /// The events that wait for one webhook.
@@ -77,7 +82,7 @@ impl Attribute for WebhookBacklog {
     }
 }
 
-impl Attribute for QueuedChange {
+impl Attribute for QueuedKey {
     const HEADER: &'static str = "holdfast-change";
 
     fn decode(text: Option<&str>) -> Self {

@@ -2,13 +2,15 @@
 //!
 //! This module only holds that state: `config.rs` the settings, `configuration_cache.rs`, `policy_cache.rs` and
 //! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, `import_activity.rs` the copies
-//! of imports, and `usage_meters.rs` the meters of quotas. The modules above it have the logic.
+//! of imports, `replication_activity.rs` the figures of replication, and `usage_meters.rs` the meters of quotas.
+//! The modules above it have the logic.
 
 mod config;
 mod configuration_cache;
 mod import_activity;
 mod policy_cache;
 pub(crate) mod remote_clients;
+mod replication_activity;
 mod upload_cache;
 pub(crate) mod usage_meters;
 
@@ -42,6 +44,8 @@ use usage_meters::UsageMeters;
 
 pub use config::BackendConfig;
 pub use import_activity::{ImportActivity, RunningImport};
+pub(crate) use replication_activity::ReplicationCoverage;
+pub use replication_activity::{ReplicationActivity, ReplicationFigures};
 
 /// What the front ends of one server share.
 pub struct Backend {
@@ -65,6 +69,7 @@ pub struct Backend {
     pub keyring: Arc<EncryptionKeys>,
     pub lost: LostObjects,
     pub imports: ImportActivity<Self>,
+    pub replication: ReplicationActivity,
     /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
     pub(crate) replica_contacts: Mutex<HashMap<BucketId, u64>>,
     pub(crate) encrypted_uploads: EncryptedUploads,
@@ -83,6 +88,7 @@ impl Backend {
             lost: LostObjects::new(server.client().clone(), Arc::clone(&keyring)),
             keyring,
             imports: ImportActivity::default(),
+            replication: ReplicationActivity::default(),
             replica_contacts: Mutex::default(),
             server: Box::new(server),
             body_idle_timeout: config.body_idle_timeout,

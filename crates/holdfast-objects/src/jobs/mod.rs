@@ -1,7 +1,8 @@
 //! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, importing
-//! buckets, and moving tags and ACLs to their objects.
+//! and replicating buckets, and moving tags and ACLs to their objects.
 //!
-//! `attribute_move.rs`, `import.rs`, `lifecycle.rs`, `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and
+//! `attribute_move.rs`, `import.rs`, `lifecycle.rs`, `replication.rs`,
+//! `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and
 //! `lost_objects.rs` implement `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
 //! nodes that are up. While nodes disagree on who is up, two may do the same work. That repeats a deletion or an
 //! event, and loses nothing.
@@ -13,6 +14,7 @@ mod event_lanes;
 mod import;
 mod lifecycle;
 mod lost_objects;
+mod replication;
 mod runner;
 mod version_walk;
 
@@ -28,6 +30,7 @@ use delivery::EventDelivery;
 use import::Imports;
 use lifecycle::Lifecycle;
 use lost_objects::{AuditAfterRemoval, MarkReview};
+use replication::Replications;
 use runner::{Job, Runner, RunningPasses};
 
 /// The jobs of this server. They run until this is dropped.
@@ -57,6 +60,7 @@ impl Jobs {
         }
         jobs.spawn(backend, EventDelivery::new(backend));
         jobs.spawn(backend, Imports(Arc::clone(backend)));
+        jobs.spawn(backend, Replications::new(backend));
         jobs.spawn(backend, MarkReview(Arc::clone(backend)));
         jobs
     }

@@ -8,16 +8,18 @@
 use std::time::Duration;
 
 use holdfast_core::registry::bucket_setting_name;
-use holdfast_core::types::ids::{BucketId, Tick, VersionId};
+use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::unique_id;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::model::versions::VersionName;
 
 use super::RecordRef;
-use crate::attributes::{ChangeKind, QueuedChange};
+use crate::attributes::{ChangeKind, QueuedKey};
 use crate::configurations::BucketFeature;
+use crate::dots::dot_text;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::REPLICATION_BUCKET;
 use crate::queues::{queue_entry, queue_position, unqueued, write_queue};
@@ -33,7 +35,7 @@ const CLOCK_OFFSET_MAX_MS: u64 = 60_000;
 pub(crate) struct UnqueuedWrite {
     client: ClusterClient,
     bucket: BucketId,
-    change: Option<QueuedChange>,
+    change: Option<QueuedKey>,
 }
 
 impl UnqueuedWrite {
@@ -45,7 +47,10 @@ impl UnqueuedWrite {
     ) -> BackendResult<()> {
         match (outcome, &mut self.change) {
             (Ok(outcome), Some(change)) => {
-                change.tick = outcome.dot.tick.0;
+                (change.dot, change.tick) = (Some(dot_text(outcome.dot)), outcome.dot.tick.0);
+                if matches!(change.kind, ChangeKind::Put | ChangeKind::Marker) {
+                    change.version = own_name(outcome.version).to_string();
+                }
                 record.queue_change(change).await?;
             }
             (Err(OperationError::Write(error)), _) if error.state == StateChange::Unknown => return Ok(()),
@@ -74,7 +79,7 @@ impl Drop for UnqueuedWrite {
     }
 }
 
-async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedChange) -> BackendResult<()> {
+async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey) -> BackendResult<()> {
     let position = queue_position(&bucket.to_string(), unix_ms());
     let key = format!("{position}-{:032X}", unique_id());
     write_queue(client, REPLICATION_BUCKET, &key, queue_entry(change)).await
@@ -88,42 +93,51 @@ impl RecordRef<'_> {
     /// Must be called before the value is written.
     pub(super) async fn begin_replicated(self, value: &PutValue) -> BackendResult<Box<UnqueuedWrite>> {
         let has_versions = self.bucket.settings.versioning.has_versions();
-        Ok(self.unqueued_write(match value {
-            PutValue::Object { .. } | PutValue::Imported(_) => ChangeKind::Put,
-            PutValue::Expiry if has_versions => ChangeKind::Removal(self.name_of(VersionId::NULL).await?),
-            PutValue::Deletion | PutValue::Expiry | PutValue::ExpiryMarker { .. } => ChangeKind::Deletion,
-            PutValue::Removal { version, .. } => ChangeKind::Removal(self.name_of(*version).await?),
-            PutValue::Amendment(amendment) => ChangeKind::Amendment(self.name_of(amendment.version).await?),
-        }))
+        let (kind, version) = match value {
+            PutValue::Object { .. } | PutValue::Imported(_) => (ChangeKind::Put, VersionId::NULL),
+            PutValue::Deletion | PutValue::Expiry if !has_versions => (ChangeKind::Deletion, VersionId::NULL),
+            PutValue::Deletion | PutValue::ExpiryMarker { .. } => (ChangeKind::Marker, VersionId::NULL),
+            PutValue::Expiry => (ChangeKind::Removal, VersionId::NULL),
+            PutValue::Removal { version, .. } => (ChangeKind::Removal, *version),
+            PutValue::Amendment(amendment) => (ChangeKind::Amendment, amendment.version),
+        };
+        Ok(self.unqueued_write(kind, &self.name_of(version).await?))
     }
 
-    pub(crate) fn unqueued_write(self, kind: ChangeKind) -> Box<UnqueuedWrite> {
-        let earliest = Tick::from_millis(unix_ms().saturating_sub(CLOCK_OFFSET_MAX_MS));
+    pub(crate) fn unqueued_write(self, kind: ChangeKind, version: &VersionName) -> Box<UnqueuedWrite> {
         Box::new(UnqueuedWrite {
             client: self.backend.client.clone(),
             bucket: self.bucket.settings.id,
-            change: Some(self.change(kind, earliest)),
+            change: Some(self.change(kind, version, None)),
         })
     }
 
     /// Queues a change that has been stored without a write of this record. It does nothing in other buckets.
-    pub(crate) async fn queue_stored(self, kind: ChangeKind, tick: Tick) -> BackendResult<()> {
+    pub(crate) async fn queue_stored(self, kind: ChangeKind, version: VersionId, dot: Dot) -> BackendResult<()> {
         if !self.may_be_replicated() {
             return Ok(());
         }
-        Box::pin(self.queue_change(&self.change(kind, tick))).await
+        Box::pin(self.queue_change(&self.change(kind, &own_name(version), Some(dot)))).await
     }
 
-    fn change(self, kind: ChangeKind, tick: Tick) -> QueuedChange {
-        let (key, tick) = (self.key.to_owned(), tick.0);
-        QueuedChange { key, kind, tick }
+    fn change(self, kind: ChangeKind, version: &VersionName, dot: Option<Dot>) -> QueuedKey {
+        let earliest = Tick::from_millis(unix_ms().saturating_sub(CLOCK_OFFSET_MAX_MS));
+        QueuedKey {
+            key: self.key.to_owned(),
+            kind,
+            version: version.to_string(),
+            dot: dot.map(dot_text),
+            tick: dot.map_or(earliest, |dot| dot.tick).0,
+        }
     }
 
-    async fn queue_change(self, change: &QueuedChange) -> BackendResult<()> {
+    async fn queue_change(self, change: &QueuedKey) -> BackendResult<()> {
         let rules = self.backend.rules_of::<ReplicationRules>(self.bucket).await;
         let rules = rules.map_err(unqueued)?;
         let rule = rules.as_ref().and_then(|rules| rules.rule_for(self.key));
-        if rule.is_some_and(|rule| rule.sends_markers || change.kind != ChangeKind::Deletion) {
+        if rule
+            .is_some_and(|rule| rule.sends_markers || !matches!(change.kind, ChangeKind::Marker | ChangeKind::Deletion))
+        {
             let queued = enqueue(&self.backend.client, self.bucket.settings.id, change).await;
             queued.map_err(unqueued)?;
         }
@@ -131,11 +145,11 @@ impl RecordRef<'_> {
     }
 
     /// The target knows an imported version by the name that it had at its source, which a removal destroys here.
-    async fn name_of(self, version: VersionId) -> BackendResult<String> {
+    async fn name_of(self, version: VersionId) -> BackendResult<VersionName> {
         let mut name = self.name.filter(|_| self.version == Some(version)).cloned();
         if name.is_none() && version.is_foreign() {
             name = record_name(&self.at(Some(version)).read(None, WantedBodies::None).await?.record);
         }
-        Ok(name.unwrap_or(own_name(version)).to_string())
+        Ok(name.unwrap_or(own_name(version)))
     }
 }

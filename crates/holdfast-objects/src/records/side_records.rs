@@ -20,6 +20,7 @@ use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::bucket::{AttributeStore, Bucket};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{INLINE_BYTES_MAX, StoredBody};
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::{PutValue, ReadFault, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::cluster::CreateBucket;
@@ -28,7 +29,6 @@ use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
-use holdfast_s3::model::versions::VersionName;
 
 use super::{RecordRef, WriteOptions};
 use crate::attributes::{Attributes, ChangeKind, MutableAttribute, SideLines, StoredHeaders};
@@ -274,8 +274,8 @@ impl RecordRef<'_> {
 
     /// Queues the key for replication after its side record was changed. Only a null version has one.
     pub(crate) async fn queue_side_change(self, sibling: &Sibling) -> BackendResult<()> {
-        let kind = ChangeKind::Amendment(VersionName::NULL.to_string());
-        self.queue_stored(kind, sibling.dot.tick).await
+        self.queue_stored(ChangeKind::Amendment, VersionId::NULL, sibling.dot)
+            .await
     }
 
     /// Removes the lines of siblings that are gone. A failure only wastes some bytes.

@@ -1,4 +1,30 @@
 //! Sends a bucket's versions to another store (rules M12, M13).
+//!
+//! | file | does |
+//! |---|---|
+//! | `rules.rs` | sets and removes a bucket's rules, and orders passes |
+//! | `state.rs`, `queue.rs` | store the orders and the progress, and read the queue |
+//! | `target.rs` | signs and sends requests, and finds out what kind of store the target is |
+//! | `key_state.rs` | reads a key, and decides what the target must get |
+//! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
+//! | `sender.rs` | batches keys, and keeps large ones apart |
+//! | `run.rs` | holds the state of a running job, and reports it |
+//! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
+//! | `pass.rs` | walks both listings, sends what differs, and prunes |
+//! | `status.rs` | answers operators, and derives `x-amz-replication-status` |
+//!
+//! `records/replication_queue.rs` fills the queue, and `jobs/replication.rs` runs the job on one node for each bucket.
 
+mod backlog;
+mod drain;
+mod key_state;
+mod pass;
+pub(crate) mod queue;
 pub mod rules;
-pub(crate) mod state;
+pub(crate) mod run;
+mod sender;
+pub mod state;
+pub mod status;
+pub mod target;
+mod to_replica;
+mod to_store;

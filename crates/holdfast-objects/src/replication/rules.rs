@@ -3,22 +3,30 @@
 //! **Invariants.** Only nodes change a rule, because it makes them write with a remote's secret. Before a bucket's
 //! first rule is stored, homes refuse the writes of servers that do not know of the feature (rule V4).
 
+use std::time::Duration;
+
 use holdfast_core::types::bucket::{Bucket, BucketState};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, NotImplemented};
+use http::StatusCode;
+use tokio::time::timeout;
 use tracing::info;
 
 use super::state::ReplicationOrders;
+use super::target::{TargetKind, target_kind};
 use crate::access::Caller;
 use crate::backend::Backend;
 use crate::buckets::versioning::require_versions_level;
 use crate::configurations::BucketFeature;
-use crate::error::{BackendResult, OperationError};
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::REPLICATION_BUCKET;
 use crate::remotes;
+
+/// How long a change of the rules waits for the target to say what it is.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Stores a validated document, or removes the rules. The job then deletes their queue.
 pub async fn change_replication(
@@ -45,7 +53,7 @@ pub async fn change_replication(
         return Ok(());
     };
     let rules = backend.parsed::<ReplicationRules>(document.into())?;
-    check_target(backend, bucket, &rules).await?;
+    Box::pin(check_target(backend, bucket, &rules)).await?;
     let queues = backend
         .client
         .create_bucket(REPLICATION_BUCKET, CreateBucket::default());
@@ -86,7 +94,40 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
         );
         return Err(InvalidArgument.because(message).into());
     }
+    // A target that is away is accepted. The job asks again before it sends anything.
+    if timeout(PROBE_WITHIN, target_kind(backend, rules, bucket.settings.id)).await == Ok(Ok(TargetKind::Itself)) {
+        let message = "A bucket cannot be replicated to itself. Name another remote, or another bucket there.";
+        return Err(InvalidArgument.because(message).into());
+    }
     Ok(())
+}
+
+/// Makes the job begin a pass, and returns the order's number. The caller must have checked that the client is an operator.
+pub async fn order_pass(backend: &Backend, name: &str, prune_max: u64) -> RequestResult<u64> {
+    backend.require_node("passes of replication")?;
+    let bucket = backend.client.bucket(name).await?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    let refusal = || {
+        RequestError::refused(
+            StatusCode::CONFLICT,
+            "no_replication",
+            format!("the bucket {name} has no enabled replication rule"),
+            "set one with `holdfast bucket set --replicate-to`",
+        )
+    };
+    let rules = backend.rules_of::<ReplicationRules>(&bucket).await?;
+    if rules.is_none_or(|rules| rules.is_paused()) {
+        return Err(refusal());
+    }
+    let raise = |old: Option<ReplicationOrders>| {
+        old.map(|old| ReplicationOrders {
+            order: old.order + 1,
+            prune_max,
+            ..old
+        })
+    };
+    let orders = ReplicationOrders::change(backend, bucket.settings.id, raise).await?;
+    Ok(orders.ok_or_else(refusal)?.order)
 }
 
 /// Marks the bucket as replicated. A write that began earlier is refused and repeated, and then queues its key.

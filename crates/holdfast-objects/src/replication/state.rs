@@ -4,11 +4,15 @@
 use std::sync::Arc;
 
 use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::request::PutValue;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::hidden_buckets::REPLICATION_BUCKET;
+use crate::imports::state::{Amount, KeyList, read_entry, write_entry};
+use crate::queues::{hidden_bucket, write_queue};
 
 /// The setting outlives the rules and the bucket, until the job has deleted their queue.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,4 +55,88 @@ impl ReplicationOrders {
             .await?;
         Ok(Self::parse(stored.as_ref()))
     }
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicationProgress {
+    /// [`ReplicationOrders::since_ms`] of the target that this is about.
+    pub(crate) since_ms: u64,
+    /// The digest of the rules that the job has last seen.
+    pub(crate) rules: String,
+    /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
+    pub(crate) floor_ms: u64,
+    /// Like `floor_ms`, without the entries of the keys that `problems` names.
+    pub(crate) confirmed_ms: u64,
+    /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0: no pass is owed.
+    pub(crate) unqueued_until_ms: u64,
+    /// Why the target gets nothing at the moment.
+    pub failure: Option<String>,
+    /// Queued keys that cannot be sent.
+    pub problems: KeyList,
+    pub pass: Option<PassProgress>,
+    pub last_pass: Option<PassProgress>,
+}
+
+/// One comparison of a bucket with its target. It counts versions, except for its problems.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PassProgress {
+    pub order: u64,
+    pub began_ms: u64,
+    pub ended_ms: Option<u64>,
+    pub compared: u64,
+    pub expected: u64,
+    pub sent: Amount,
+    pub problems: KeyList,
+    pub surplus: u64,
+    pub pruned: u64,
+    pub(crate) prune_max: u64,
+    /// A listing may have lacked writes, because too many members were silent (rule M11).
+    pub(crate) has_gaps: bool,
+    /// The pass is done up to this key.
+    pub(crate) after: String,
+    /// The position in a replica's listing from which the later keys follow.
+    pub(crate) target_after: String,
+}
+
+impl ReplicationProgress {
+    fn key(bucket: BucketId) -> String {
+        format!("/progress/{bucket}")
+    }
+
+    /// The progress that was stored for another target is ignored.
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId, since_ms: u64) -> BackendResult<Self> {
+        let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
+        let stored: Option<Self> = read_entry(backend, &entries, &Self::key(bucket)).await?;
+        Ok(stored.filter(|stored| stored.since_ms == since_ms).unwrap_or(Self {
+            since_ms,
+            ..Self::default()
+        }))
+    }
+
+    pub(crate) async fn write(&self, backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+        let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
+        write_entry(backend, &entries, &Self::key(bucket), self).await
+    }
+
+    pub(crate) async fn delete(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+        write_queue(
+            &backend.client,
+            REPLICATION_BUCKET,
+            &Self::key(bucket),
+            PutValue::Deletion,
+        )
+        .await
+    }
+
+    /// The keys that the queue or the passes could not send. A key may appear more than once.
+    pub fn problems(&self) -> impl Iterator<Item = &(String, String)> {
+        let passes = self.pass.iter().chain(&self.last_pass);
+        (self.problems.first.iter()).chain(passes.flat_map(|pass| &pass.problems.first))
+    }
+}
+
+pub(crate) fn rules_digest(document: &str) -> String {
+    blake3::hash(document.as_bytes()).to_hex()[..16].to_owned()
 }

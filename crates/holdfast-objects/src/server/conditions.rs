@@ -14,6 +14,8 @@ pub const EVENTS_WAITING: &str = "events_waiting";
 pub const EVENT_QUEUE_FULL: &str = "event_queue_full";
 /// Imports keep failing, or wait for an operator. The condition counts their buckets.
 pub const IMPORT_STALLED: &str = "import_stalled";
+/// Targets of replication lag, fail or refuse keys. The condition counts their buckets.
+pub const REPLICATION_BEHIND: &str = "replication_behind";
 
 /// A report is one datagram, so a detail is cut to this length, and further if the report is too long.
 const DETAIL_BYTES_MAX: usize = 160;

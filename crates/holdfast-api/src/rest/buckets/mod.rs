@@ -9,6 +9,7 @@ pub(super) mod ownership;
 pub(super) mod policy;
 pub(super) mod remotes;
 pub(super) mod replicas;
+pub(super) mod replication;
 pub(super) mod versioning;
 pub(super) mod webhooks;
 

@@ -1,7 +1,7 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
 
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::server::conditions::{EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED};
+use holdfast_objects::server::conditions::{EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND};
 
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,6 +55,7 @@ pub(crate) enum FindingKind {
     CatchingUp,
     WritesWaiting,
     EventsWaiting,
+    ReplicationBehind,
     ImportStalled,
     RestoreUnfinished,
     BackupOld,
@@ -90,6 +91,7 @@ impl FindingKind {
         Self::CatchingUp,
         Self::WritesWaiting,
         Self::EventsWaiting,
+        Self::ReplicationBehind,
         Self::ImportStalled,
         Self::RestoreUnfinished,
         Self::BackupOld,
@@ -144,6 +146,7 @@ impl FindingKind {
             Self::AllNodesNeeded => "all_nodes_needed",
             Self::EventQueueFull => EVENT_QUEUE_FULL,
             Self::EventsWaiting => EVENTS_WAITING,
+            Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::ImportStalled => IMPORT_STALLED,
             Self::SingleCopy => "single_copy",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
@@ -169,6 +172,7 @@ impl FindingKind {
             Self::Changing => "A change is under way.",
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
+            Self::ReplicationBehind => "A replication is behind.",
             Self::ImportStalled => "An import is stalled.",
             Self::RestoreUnfinished => "A restore is unfinished.",
             Self::BackupOld => "A backup is overdue.",
@@ -286,6 +290,9 @@ impl FindingKind {
             Self::EventQueueFull | Self::EventsWaiting => {
                 "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
                  of each bucket"
+            }
+            Self::ReplicationBehind => {
+                "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
             }
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"

@@ -20,6 +20,7 @@ mod master_key;
 mod members;
 mod moves;
 mod refill;
+mod replication;
 mod report;
 mod stalled_disk;
 #[cfg(test)]

@@ -180,7 +180,8 @@ impl ObjectRef<'_> {
             self.finish_lock(headers).await?;
         }
         let record = self.unjudged();
-        let replicated = (record.may_be_replicated()).then(|| record.unqueued_write(ChangeKind::Put));
+        let replicated =
+            (record.may_be_replicated()).then(|| record.unqueued_write(ChangeKind::Put, &own_name(VersionId::NULL)));
         let outcome = self.backend.client.complete_upload(id, record.upload(step)).await;
         let outcome = outcome.map_err(|error| record.write_failed(error));
         if let Some(replicated) = replicated {
@@ -207,7 +208,9 @@ impl ObjectRef<'_> {
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
             // The first attempt may have failed before it queued its key and its event.
-            self.unjudged().queue_stored(ChangeKind::Put, sibling.dot.tick).await?;
+            self.unjudged()
+                .queue_stored(ChangeKind::Put, version, sibling.dot)
+                .await?;
             self.events()
                 .announce_sibling(EventName::COMPLETE, version, sibling)
                 .await?;

@@ -7,6 +7,7 @@ mod layout;
 mod orphans;
 mod page;
 mod process;
+mod replication;
 mod store;
 mod users;
 
@@ -75,6 +76,7 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
         );
         layout::write(&mut page, node);
         imports::write(&mut page, &app.backend);
+        replication::write(&mut page, &app.backend);
         if let Some(running) = node.running() {
             store::write(&mut page, running);
         }

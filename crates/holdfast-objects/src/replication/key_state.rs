@@ -1,0 +1,295 @@
+//! Reads a key by whole reads, and works out what its target must get. `holdfast_core::replication` judges each entry.
+//!
+//! **Invariant**: a deletion needs a queued deletion or an order to prune, and a read that confirms it (rules M7, M12).
+//!
+//! **Weak**: a pass holds the descriptions of all versions of one key in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::replication::{QueuedChange, QueuedWrite, SendStep};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::record::Record;
+use holdfast_core::wire::request::{ReadGap, WantedBodies};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::configuration::replication::ReplicationRule;
+use holdfast_s3::model::versions::VersionName;
+use holdfast_s3::portable::{Frame, PortableVersion, VersionAddress};
+
+use super::queue::QueueEntry;
+use super::target::{SendError, SendResult, shortened};
+use crate::attributes::ChangeKind;
+use crate::backend::Backend;
+use crate::dots::parse_dot;
+use crate::portable::export;
+use crate::records::RecordRef;
+use crate::version_names::id_of;
+
+/// How many versions of one key are read at once.
+const READS_AT_ONCE: usize = 8;
+
+/// One key that must be sent, and why.
+#[derive(Default, Debug)]
+pub(super) struct KeyWork {
+    pub(super) key: String,
+    /// Empty in a pass, which sends all versions.
+    pub(super) entries: Vec<QueueEntry>,
+    /// A pass has found nothing of the key at the target.
+    pub(super) is_missing: bool,
+    /// The ids of the versions that a pass wants to prune. If there are any, no version is sent.
+    pub(super) surplus: Vec<String>,
+}
+
+#[derive(Default, Debug)]
+pub(super) struct KeyState {
+    /// Oldest first. A store that is no replica gets at most the current one.
+    pub(super) versions: Vec<PortableVersion>,
+    /// The ids to delete. Any id makes a store that is no replica delete the key.
+    pub(super) deletions: BTreeSet<String>,
+    /// The target probably lacks the versions from this tick on.
+    pub(super) missing_from: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct KeyReader {
+    pub(super) backend: Arc<Backend>,
+    pub(super) bucket: Arc<Bucket>,
+    /// When the bucket got its target.
+    pub(super) since_ms: u64,
+}
+
+/// The records of the versions that a key's entries name, each with the gap of its read.
+type NamedRecords = BTreeMap<VersionId, (Record, ReadGap)>;
+
+pub(super) fn tick_of(version: &PortableVersion) -> u64 {
+    parse_dot(&version.stamp).map_or(0, |dot| dot.tick.0)
+}
+
+fn version_id(name: &str) -> VersionId {
+    VersionName::parse(name).map_or(VersionId::NULL, |name| id_of(&name))
+}
+
+fn unsettled() -> SendError {
+    SendError::Retry("the write cannot be read yet, or nodes that may hold it are down".into())
+}
+
+fn step_of(entry: &QueueEntry, records: &NamedRecords) -> SendStep {
+    let (version, dot) = (
+        version_id(&entry.write.version),
+        entry.write.dot.as_deref().and_then(parse_dot),
+    );
+    let write = QueuedWrite {
+        version,
+        change: match entry.write.kind {
+            ChangeKind::Put | ChangeKind::Marker => QueuedChange::Put,
+            ChangeKind::Deletion | ChangeKind::Removal => QueuedChange::Deletion,
+            ChangeKind::Amendment => QueuedChange::Amendment,
+        },
+        dot,
+        // A write with an unknown outcome is queued again after its deadline, so its entry need not wait for it.
+        queued_ms: dot.map_or(0, |_| entry.queued_ms),
+    };
+    let (record, gap) = &records[&version];
+    write.next_step(record, gap, unix_ms())
+}
+
+impl KeyReader {
+    /// Whether the rule covers a version that no entry names.
+    pub(super) const fn is_covered(&self, rule: &ReplicationRule, version: &PortableVersion) -> bool {
+        (rule.sends_markers || !version.is_marker) && (rule.sends_existing || version.date_ms >= self.since_ms)
+    }
+
+    /// `None`: the current version.
+    async fn read(&self, key: &str, version: Option<VersionId>) -> SendResult<(Record, ReadGap)> {
+        let record = RecordRef::new(&self.backend, &self.bucket, key).at(version);
+        let (got, gap) = record.read_whole(WantedBodies::None).await?;
+        Ok((got.record, gap))
+    }
+
+    async fn read_all(&self, key: &str, ids: BTreeSet<VersionId>) -> SendResult<NamedRecords> {
+        let read = |id| async move { Ok((id, self.read(key, Some(id)).await?)) };
+        let reads = stream::iter(ids).map(read).buffer_unordered(READS_AT_ONCE);
+        reads.boxed().try_collect().await
+    }
+
+    /// Newest first: the shown version, and then its hidden siblings.
+    async fn describe(&self, key: &str, record: Record) -> SendResult<Vec<PortableVersion>> {
+        Ok(export::describe_all(&self.backend, &self.bucket, vec![(key.to_owned(), record)]).await?)
+    }
+
+    pub(super) async fn state(
+        &self,
+        work: &KeyWork,
+        rule: &ReplicationRule,
+        keeps_versions: bool,
+    ) -> SendResult<KeyState> {
+        if !work.surplus.is_empty() {
+            return self.confirmed_surplus(work, keeps_versions).await;
+        }
+        let named = work
+            .entries
+            .iter()
+            .map(|entry| version_id(&entry.write.version))
+            .collect();
+        let records = self.read_all(&work.key, named).await?;
+        let mut state = KeyState::default();
+        for entry in &work.entries {
+            let may_delete = match entry.write.kind {
+                ChangeKind::Removal => rule.sends_removals,
+                _ => rule.sends_markers,
+            };
+            match step_of(entry, &records) {
+                SendStep::Wait => return Err(unsettled()),
+                SendStep::SendDeletion if may_delete => drop(state.deletions.insert(entry.write.version.clone())),
+                _ => {}
+            }
+        }
+        let is_new = |entry: &&QueueEntry| matches!(entry.write.kind, ChangeKind::Put | ChangeKind::Marker);
+        let new_from = work.entries.iter().filter(is_new).map(|entry| entry.write.tick).min();
+        state.missing_from = new_from.unwrap_or(if work.is_missing { 0 } else { u64::MAX });
+        if keeps_versions {
+            let listed_from = if work.entries.is_empty() { Some(0) } else { new_from };
+            state.versions = self.chain(&work.key, records, listed_from).await?;
+        } else {
+            self.keep_current(work, rule, records, &mut state).await?;
+        }
+        let is_queued = |version: &PortableVersion| {
+            new_from.is_some_and(|from| tick_of(version) >= from) && (rule.sends_markers || !version.is_marker)
+        };
+        (state.versions).retain(|version| is_queued(version) || self.is_covered(rule, version));
+        Ok(state)
+    }
+
+    /// The named versions, and all versions from the predecessor of this tick on, oldest first.
+    async fn chain(&self, key: &str, mut named: NamedRecords, from: Option<u64>) -> SendResult<Vec<PortableVersion>> {
+        let has_versions = self.bucket.settings.versioning.has_versions();
+        if !has_versions && named.is_empty() {
+            named.insert(VersionId::NULL, self.read_current(key).await?);
+        }
+        let mut by_id: BTreeMap<VersionId, Vec<PortableVersion>> = BTreeMap::new();
+        let mut next = from.filter(|_| has_versions).map(|_| String::new());
+        while let Some(after) = next {
+            let page = export::page_of_key(&self.backend, &self.bucket, key, &after).await?;
+            next = page.next;
+            let mut has_predecessor = false;
+            for version in page.versions {
+                if has_predecessor && !version.is_hidden_sibling {
+                    break;
+                }
+                has_predecessor |= !version.is_hidden_sibling && Some(tick_of(&version)) < from;
+                by_id.entry(version_id(&version.id)).or_default().push(version);
+            }
+            // An incomplete listing may show an older null version, which would replace a newer one at the target.
+            if !page.gaps.is_empty() && by_id.contains_key(&VersionId::NULL) && !named.contains_key(&VersionId::NULL) {
+                return Err(unsettled());
+            }
+            next = next.filter(|_| !has_predecessor);
+        }
+        for (id, (record, _)) in named {
+            // The listing is the later read, but only that of a named null version has been judged.
+            if id.is_null() || !by_id.contains_key(&id) {
+                by_id.insert(id, self.describe(key, record).await?);
+            }
+        }
+        let mut versions = Vec::from_iter(by_id.into_values());
+        versions.sort_by_cached_key(|siblings| siblings.first().and_then(|shown| parse_dot(&shown.stamp)));
+        Ok(Vec::from_iter(
+            versions.into_iter().flat_map(|siblings| siblings.into_iter().rev()),
+        ))
+    }
+
+    async fn read_current(&self, key: &str) -> SendResult<(Record, ReadGap)> {
+        let (record, gap) = self.read(key, None).await?;
+        if gap.has_known_holders {
+            Err(unsettled())
+        } else {
+            Ok((record, gap))
+        }
+    }
+
+    /// Reduces the state to what a store that is no replica gets (rule M13).
+    async fn keep_current(
+        &self,
+        work: &KeyWork,
+        rule: &ReplicationRule,
+        mut named: NamedRecords,
+        state: &mut KeyState,
+    ) -> SendResult<()> {
+        let has_versions = self.bucket.settings.versioning.has_versions();
+        let (current, _) = match named.remove(&VersionId::NULL).filter(|_| !has_versions) {
+            Some(read) => read,
+            None => self.read_current(&work.key).await?,
+        };
+        if current.visible().is_some() {
+            state.deletions.clear();
+            state.versions = self.describe(&work.key, current).await?;
+            state.versions.truncate(1);
+            return Ok(());
+        }
+        let is_hidden = current.shown().is_some();
+        let mut markers = work
+            .entries
+            .iter()
+            .filter(|entry| entry.write.kind == ChangeKind::Marker);
+        // A marker that has been removed since has still deleted the object.
+        let has_existed = |entry: &QueueEntry| {
+            let read = named.get(&version_id(&entry.write.version));
+            is_hidden || read.is_some_and(|(record, _)| record.is_tombstone())
+        };
+        if rule.sends_markers && markers.any(has_existed) {
+            state.deletions.insert(VersionName::NULL.to_string());
+        } else if is_hidden && !rule.sends_markers {
+            state.deletions.clear();
+        }
+        Ok(())
+    }
+
+    /// Only a whole read proves that a version is gone here (rule M7).
+    async fn confirmed_surplus(&self, work: &KeyWork, keeps_versions: bool) -> SendResult<KeyState> {
+        let mut state = KeyState::default();
+        for name in &work.surplus {
+            let id = version_id(name);
+            // A bucket without versioning would answer with its object for any id.
+            let can_exist = id.is_null() || self.bucket.settings.versioning.has_versions();
+            let (record, gap) = self.read(&work.key, keeps_versions.then_some(id)).await?;
+            if !gap.is_empty() {
+                return Err(SendError::Retry(
+                    "it is not pruned, because nodes that may hold it are down".into(),
+                ));
+            }
+            let held = if keeps_versions {
+                record.shown()
+            } else {
+                record.visible()
+            };
+            if held.is_none() || !can_exist {
+                state.deletions.insert(name.clone());
+            }
+        }
+        Ok(state)
+    }
+
+    /// The version and its body. If a put has replaced the null version meanwhile, the frames are those of that put.
+    pub(super) fn body(&self, version: PortableVersion, parts_held: u16) -> BoxStream<'static, SendResult<Frame>> {
+        let wanted = VersionAddress {
+            parts_held,
+            ..version.address()
+        };
+        let frames = export::bodies(Arc::clone(&self.backend), Arc::clone(&self.bucket), vec![wanted]);
+        let check = move |frame: Frame| match frame {
+            // The body is not read by a whole read, so its tags may be older than those that we have.
+            Frame::Version(found) if found.stamp == version.stamp => Ok(Frame::Version(Box::new(version.clone()))),
+            Frame::Version(found) if version.is_hidden_sibling || tick_of(&found) < tick_of(&version) => {
+                Err(SendError::Alone)
+            }
+            Frame::Version(found) if found.is_marker => Err(SendError::Alone),
+            Frame::Gone => Err(SendError::Alone),
+            Frame::Failed(why) => Err(SendError::Retry(shortened(&format!("it cannot be read here: {why}")))),
+            frame => Ok(frame),
+        };
+        frames.map(check).boxed()
+    }
+}

@@ -1,0 +1,342 @@
+//! The state that the loops of one bucket's job share, and two of those loops: one keeps in contact with the target, and
+//! one counts the queue and publishes the progress. `drain.rs` and `pass.rs` have the others.
+//!
+//! **Invariant**: nothing is sent until the target has proved to be of the kind that it was at the first contact.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::BucketId;
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::configuration::replication::ReplicationRules;
+use metrics::{counter, describe_counter};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::backlog::ReplicationBacklog;
+use super::key_state::KeyReader;
+use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
+use super::sender::{FAILURES, KeySender, SENT_BYTES, SENT_VERSIONS};
+use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use super::target::{ReplicationTarget, SendError, SendResult, TargetKind, target_kind};
+use crate::backend::{Backend, ReplicationFigures};
+use crate::error::BackendResult;
+use crate::server::conditions::REPLICATION_BEHIND;
+
+/// Servers may use the former rules for a lease of 2 s, and then queue nothing for the keys that a change adds.
+const RULES_SPREAD_MS: u64 = 3_000;
+/// An idle job checks its target this often, so that status shows a failure before a write meets it.
+const CONTACT_EVERY: Duration = Duration::from_secs(60);
+const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+const IDLE_COUNT_EVERY: Duration = Duration::from_secs(15);
+/// Counts and scans walk tombstones, so the next one waits this multiple of their duration.
+pub(super) const PAUSE_FACTOR: u32 = 5;
+/// A failure that lasts this long, or a lag of this length, is shown in the status of the cluster.
+const FAILING_AFTER: Duration = Duration::from_secs(20);
+const BEHIND_AFTER_MS: u64 = 60_000;
+
+/// The loop that has failed. If several have, status shows the first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FailedLoop {
+    Contact,
+    Count,
+    Pass,
+}
+
+/// The work on one bucket, for as long as its rules stay the same and it is assigned to this node.
+pub(crate) struct ReplicationRun {
+    pub(super) backend: Arc<Backend>,
+    pub(super) id: BucketId,
+    pub(super) name: String,
+    pub(super) sender: KeySender,
+    pub(super) backlog: Mutex<ReplicationBacklog>,
+    pub(super) progress: Mutex<ReplicationProgress>,
+    /// Held while the progress is written, so that an older one cannot overwrite a newer one.
+    saved: tokio::sync::Mutex<ReplicationProgress>,
+    /// Whether requests may be sent. A request that blames the target clears it, and the next contact sets it.
+    pub(super) is_connected: watch::Sender<bool>,
+    failures: Mutex<BTreeMap<FailedLoop, (Instant, String)>>,
+    /// When a listing last returned an entry, in Unix milliseconds.
+    pub(super) active_ms: AtomicU64,
+    /// The time of the oldest entry that a scan has found since the last count.
+    pub(super) scanned_ms: AtomicU64,
+}
+
+pub(crate) fn describe_metrics() {
+    describe_counter!(SENT_VERSIONS, "Versions and deletions that this node has replicated.");
+    describe_counter!(SENT_BYTES, "Bytes of the versions that this node has replicated.");
+    describe_counter!(
+        FAILURES,
+        "Attempts to reach a target or to send a key that failed and will be repeated."
+    );
+    for name in [SENT_VERSIONS, SENT_BYTES, FAILURES] {
+        // An alert on the growth of a counter needs its first value.
+        counter!(name).increment(0);
+    }
+}
+
+impl ReplicationRun {
+    pub(crate) async fn load(
+        backend: &Arc<Backend>,
+        bucket: &Arc<Bucket>,
+        document: &Arc<str>,
+        since_ms: u64,
+    ) -> BackendResult<Self> {
+        let saved = ReplicationProgress::read(backend, bucket.settings.id, since_ms).await?;
+        let (mut progress, digest) = (saved.clone(), rules_digest(document));
+        if progress.rules != digest {
+            (progress.rules, progress.unqueued_until_ms) = (digest, unix_ms() + RULES_SPREAD_MS);
+        }
+        let target = ReplicationTarget {
+            backend: Arc::clone(backend),
+            rules: backend.parsed::<ReplicationRules>(Arc::clone(document))?,
+        };
+        let reader = KeyReader {
+            backend: Arc::clone(backend),
+            bucket: Arc::clone(bucket),
+            since_ms,
+        };
+        Ok(Self {
+            backend: Arc::clone(backend),
+            id: bucket.settings.id,
+            name: bucket.name.clone(),
+            sender: KeySender::new(target, reader),
+            backlog: Mutex::default(),
+            progress: Mutex::new(progress),
+            saved: tokio::sync::Mutex::new(saved),
+            is_connected: watch::Sender::new(false),
+            failures: Mutex::default(),
+            active_ms: AtomicU64::new(unix_ms()),
+            scanned_ms: AtomicU64::new(u64::MAX),
+        })
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.sender.target.rules.is_paused()
+    }
+
+    pub(super) fn queue(&self) -> ReplicationQueue<'_> {
+        ReplicationQueue {
+            backend: &self.backend,
+            bucket: self.id,
+        }
+    }
+
+    /// The orders as this node knows them.
+    pub(super) fn orders(&self) -> ReplicationOrders {
+        let registry = self.backend.client.registry();
+        ReplicationOrders::parse(registry.setting(&ReplicationOrders::setting_name(self.id))).unwrap_or_default()
+    }
+
+    pub(super) async fn await_connection(&self) {
+        let _ = self.is_connected.subscribe().wait_for(|is| *is).await.is_ok();
+    }
+
+    /// Stops all requests until the next contact, if this error blames the target.
+    pub(super) fn note_error(&self, error: &SendError) {
+        if matches!(error, SendError::Target(_)) {
+            self.is_connected.send_replace(false);
+        }
+    }
+
+    pub(super) fn has_failure(&self, of: FailedLoop) -> bool {
+        self.failures.lock().contains_key(&of)
+    }
+
+    pub(super) fn set_failure(&self, of: FailedLoop, error: Option<SendError>) {
+        let mut failures = self.failures.lock();
+        let since = failures.remove(&of).map_or_else(Instant::now, |(since, _)| since);
+        if let Some(error) = error {
+            counter!(FAILURES).increment(1);
+            failures.insert(of, (since, error.to_string()));
+        }
+    }
+
+    /// Makes sure that a pass begins after this time.
+    pub(super) fn owe_pass(&self, after_ms: u64) {
+        let mut progress = self.progress.lock();
+        progress.unqueued_until_ms = progress.unqueued_until_ms.max(after_ms);
+    }
+
+    pub(super) async fn save(&self) -> BackendResult<()> {
+        let mut saved = self.saved.lock().await;
+        let progress = self.progress.lock().clone();
+        if progress != *saved {
+            progress.write(&self.backend, self.id).await?;
+            *saved = progress;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn keep_contact(&self) {
+        let mut pause = FIRST_RETRY_AFTER;
+        loop {
+            let error = self.contact().await.err();
+            let is_connected = error.is_none();
+            if is_connected && self.has_failure(FailedLoop::Contact) {
+                self.backlog.lock().target_is_back();
+            }
+            self.set_failure(FailedLoop::Contact, error);
+            self.is_connected.send_replace(is_connected);
+            if is_connected {
+                pause = FIRST_RETRY_AFTER;
+                let mut changes = self.is_connected.subscribe();
+                let _ = timeout(CONTACT_EVERY, changes.wait_for(|is| !*is)).await.is_ok();
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(RETRY_AFTER_MAX);
+        }
+    }
+
+    async fn contact(&self) -> SendResult<()> {
+        const SET_AGAIN: &str = "to use it as it is, remove the bucket's rules and set them again";
+        let fail = |why: &str| Err(SendError::Target(why.to_owned()));
+        let keeps_versions = match target_kind(&self.backend, &self.sender.target.rules, self.id).await? {
+            TargetKind::Plain => false,
+            TargetKind::Replica => true,
+            TargetKind::Missing => {
+                // A bucket that is made anew will be empty.
+                self.owe_pass(unix_ms());
+                return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
+            }
+            TargetKind::Promoted => {
+                return fail(
+                    "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off",
+                );
+            }
+            TargetKind::Itself => return fail("the target is this bucket itself; correct the remote or the rules"),
+        };
+        let since_ms = self.progress.lock().since_ms;
+        let mut orders = Some(self.orders()).filter(|orders| orders.keeps_versions.is_some());
+        if orders.is_none() {
+            let pin = |orders: Option<ReplicationOrders>| {
+                let mut orders = orders?;
+                if orders.since_ms == since_ms {
+                    orders.keeps_versions.get_or_insert(keeps_versions);
+                }
+                Some(orders)
+            };
+            orders = ReplicationOrders::change(&self.backend, self.id, pin).await?;
+        }
+        match orders
+            .filter(|orders| orders.since_ms == since_ms)
+            .and_then(|orders| orders.keeps_versions)
+        {
+            Some(pinned) if pinned == keeps_versions => self.sender.connect(keeps_versions).await,
+            Some(true) => fail(&format!(
+                "the target was a replica, and is a plain bucket now; {SET_AGAIN}"
+            )),
+            Some(false) => fail(&format!(
+                "the target was a plain bucket, and is a replica now; {SET_AGAIN}"
+            )),
+            None => fail("the rules are being changed"),
+        }
+    }
+
+    pub(crate) async fn report(&self) {
+        let (mut count, mut counted_at) = (QueueCount::default(), None::<Instant>);
+        loop {
+            let begun = Instant::now();
+            let mut outcome = Ok(());
+            let is_active = count.oldest_ms.is_some() || self.progress.lock().confirmed_ms < self.horizon_ms();
+            if is_active || counted_at.is_none_or(|at| at.elapsed() >= IDLE_COUNT_EVERY) {
+                outcome = self.count().await.map(|new| count = new);
+                counted_at = Some(Instant::now());
+            }
+            self.publish(&count);
+            let saved = self.save().await;
+            self.set_failure(FailedLoop::Count, outcome.and(saved).err().map(SendError::from));
+            sleep(REPORT_EVERY.max(begun.elapsed() * PAUSE_FACTOR)).await;
+        }
+    }
+
+    /// The stored times stop here, well after the last write, so that an idle job stores nothing.
+    fn horizon_ms(&self) -> u64 {
+        self.active_ms.load(Ordering::Relaxed) + 2 * lateness_ms(&self.backend)
+    }
+
+    async fn count(&self) -> BackendResult<QueueCount> {
+        let (begun_ms, problems) = (unix_ms(), self.backlog.lock().problems(Instant::now()));
+        let floor_ms = {
+            let mut progress = self.progress.lock();
+            progress.floor_ms = progress.floor_ms.min(self.scanned_ms.swap(u64::MAX, Ordering::Relaxed));
+            progress.floor_ms
+        };
+        let count = self.queue().count(floor_ms, &problems.first).await?;
+        if count.waiting > 0 {
+            self.active_ms.fetch_max(begun_ms, Ordering::Relaxed);
+        }
+        let latest_ms = begun_ms.min(self.horizon_ms());
+        let mut progress = self.progress.lock();
+        progress.floor_ms = count.oldest_ms.unwrap_or(latest_ms).min(latest_ms);
+        progress.confirmed_ms = count.oldest_other_ms.unwrap_or(latest_ms).min(latest_ms);
+        progress.problems = problems;
+        Ok(count)
+    }
+
+    fn publish(&self, count: &QueueCount) {
+        let failure = self.failures.lock().values().next().cloned();
+        let mut progress = self.progress.lock();
+        progress.failure = failure.clone().map(|(_, why)| why);
+        let of_pass = progress.last_pass.as_ref().or(progress.pass.as_ref());
+        let problems = progress
+            .problems
+            .count
+            .max(of_pass.map_or(0, |pass| pass.problems.count));
+        drop(progress);
+        let lag_ms = count.lag_ms();
+        let trouble = match failure {
+            Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why),
+            _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
+            _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
+            _ => (lag_ms >= BEHIND_AFTER_MS).then(|| format!("the oldest write has waited for {} s", lag_ms / 1_000)),
+        };
+        let figures = ReplicationFigures {
+            lag_ms,
+            writes_waiting: count.waiting,
+            problems,
+            trouble,
+        };
+        self.show(Some(figures).filter(|_| !self.is_paused()));
+    }
+
+    /// Shows the bucket in this node's metrics and conditions, or no longer.
+    fn show(&self, figures: Option<ReplicationFigures>) {
+        let (bucket, mut running) = (&self.name, self.backend.replication.running.lock());
+        let had_trouble = running.remove(bucket).is_some_and(|before| before.trouble.is_some());
+        match figures.as_ref().map(|now| &now.trouble) {
+            Some(Some(cause)) if !had_trouble => warn!(
+                bucket,
+                cause, "a replication is behind; see `holdfast replication status`"
+            ),
+            Some(None) if had_trouble => info!(bucket, "a replication has caught up"),
+            _ => {}
+        }
+        running.extend(figures.map(|figures| (bucket.clone(), figures)));
+        let mut troubled = running
+            .iter()
+            .filter_map(|(name, it)| Some((name, it.trouble.as_ref()?)));
+        let conditions = &self.backend.conditions;
+        match troubled.next() {
+            Some((name, why)) => conditions.raise(
+                REPLICATION_BEHIND,
+                1 + troubled.count() as u64,
+                format!("{name}: {why}"),
+            ),
+            None => conditions.clear(REPLICATION_BEHIND),
+        };
+    }
+}
+
+impl Drop for ReplicationRun {
+    fn drop(&mut self) {
+        self.show(None);
+    }
+}

@@ -1,0 +1,229 @@
+//! Reads keys and sends them: small ones in batches, and large ones in slots of their own, so that they delay no others.
+//!
+//! **Invariant**: on one node, only one request at a time reads and sends a key. Otherwise a pass could put an older
+//! object after the queue has sent a newer one.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_core::future::BoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use holdfast_node::clock::unix_ms;
+use metrics::counter;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::sleep;
+
+use super::key_state::{KeyReader, KeyState, KeyWork};
+use super::target::{ReplicationTarget, SendError, SendResult};
+use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaWrites};
+use super::to_store::StoreWrites;
+use crate::imports::state::Amount;
+
+pub(super) const SENT_VERSIONS: &str = "holdfast_replication_sent_versions_total";
+pub(super) const SENT_BYTES: &str = "holdfast_replication_sent_bytes_total";
+pub(super) const FAILURES: &str = "holdfast_replication_failures_total";
+
+/// Small objects on their way to a store that takes one in each request. A replica's batch counts as several.
+const SMALL_SLOTS: usize = 32;
+const SLOTS_OF_BATCH: u32 = 8;
+/// Each of these holds a part in memory, or the read-ahead of a body.
+const LARGE_SLOTS: usize = 6;
+/// A batch in which every key has failed keeps its slot this long, which limits the rate of hopeless requests.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
+/// A key that is being sent already is polled at this interval.
+const BUSY_POLL: Duration = Duration::from_millis(100);
+/// How often a key is read again at once, if it has changed while it was sent.
+const READS_MAX: usize = 3;
+
+/// The queue and the pass each have their own, so that neither waits for the other.
+pub(super) struct SendSlots {
+    small: Semaphore,
+    large: Semaphore,
+}
+
+impl SendSlots {
+    pub(super) const fn new() -> Self {
+        Self {
+            small: Semaphore::const_new(SMALL_SLOTS),
+            large: Semaphore::const_new(LARGE_SLOTS),
+        }
+    }
+}
+
+pub(super) struct KeySender {
+    pub(super) target: ReplicationTarget,
+    /// Its bucket is the one that the job began with.
+    reader: KeyReader,
+    keeps_versions: AtomicBool,
+    latest_read_ms: AtomicU64,
+    busy_keys: Mutex<HashSet<String>>,
+}
+
+struct KeyClaim<'a>(&'a KeySender, &'a str);
+
+impl Drop for KeyClaim<'_> {
+    fn drop(&mut self) {
+        self.0.busy_keys.lock().remove(self.1);
+    }
+}
+
+impl KeySender {
+    pub(super) fn new(target: ReplicationTarget, reader: KeyReader) -> Self {
+        Self {
+            target,
+            reader,
+            keeps_versions: AtomicBool::new(true),
+            latest_read_ms: AtomicU64::new(0),
+            busy_keys: Mutex::default(),
+        }
+    }
+
+    pub(super) fn keeps_versions(&self) -> bool {
+        self.keeps_versions.load(Ordering::Relaxed)
+    }
+
+    /// Must succeed before anything is sent.
+    pub(super) async fn connect(&self, keeps_versions: bool) -> SendResult<()> {
+        self.keeps_versions.store(keeps_versions, Ordering::Relaxed);
+        if keeps_versions {
+            self.to_replica(&self.reader()).greet().await?;
+        }
+        Ok(())
+    }
+
+    /// A reader with the bucket's present settings.
+    pub(super) fn reader(&self) -> KeyReader {
+        let mut reader = self.reader.clone();
+        let registry = reader.backend.client.registry();
+        if let Some(bucket) = registry.bucket_by_id(reader.bucket.settings.id) {
+            reader.bucket = bucket.clone();
+        }
+        reader
+    }
+
+    /// Must be called before the keys are read. Each call gets a higher time, also after a clock has gone back.
+    fn to_replica<'a>(&'a self, reader: &'a KeyReader) -> ReplicaWrites<'a> {
+        self.latest_read_ms
+            .fetch_max(unix_ms().saturating_sub(1), Ordering::Relaxed);
+        ReplicaWrites {
+            target: &self.target,
+            reader,
+            read_ms: self.latest_read_ms.fetch_add(1, Ordering::Relaxed) + 1,
+            latest_read_ms: &self.latest_read_ms,
+        }
+    }
+
+    pub(super) fn batch_keys(&self) -> usize {
+        if self.keeps_versions() { BATCH_KEYS } else { 1 }
+    }
+
+    pub(super) async fn batch_slot<'a>(&self, slots: &'a SendSlots) -> Option<SemaphorePermit<'a>> {
+        let count = if self.keeps_versions() { SLOTS_OF_BATCH } else { 1 };
+        slots.small.acquire_many(count).await.ok()
+    }
+
+    /// Sends a batch, and frees its slot. The future of a key that did not fit the batch then sends that key.
+    pub(super) async fn send<'a>(
+        &'a self,
+        slots: &'a SendSlots,
+        slot: Option<SemaphorePermit<'a>>,
+        batch: Vec<KeyWork>,
+    ) -> Vec<BoxFuture<'a, (KeyWork, SendResult<Amount>)>> {
+        let outcomes = self.send_batch(&batch).boxed().await;
+        if (outcomes.iter()).all(|outcome| !matches!(outcome, Ok(_) | Err(SendError::Alone))) {
+            sleep(PAUSE_AFTER_FAILURE).await;
+        }
+        drop(slot);
+        let finish = |(work, mut outcome): (KeyWork, SendResult<Amount>)| {
+            async move {
+                if outcome == Err(SendError::Alone) {
+                    outcome = self.send_alone(slots, &work).boxed().await;
+                }
+                match &outcome {
+                    Ok(sent) => {
+                        counter!(SENT_VERSIONS).increment(sent.versions);
+                        counter!(SENT_BYTES).increment(sent.bytes);
+                    }
+                    Err(_) => counter!(FAILURES).increment(1),
+                }
+                (work, outcome)
+            }
+            .boxed()
+        };
+        batch.into_iter().zip(outcomes).map(finish).collect()
+    }
+
+    fn claim<'a>(&'a self, key: &'a str) -> Option<KeyClaim<'a>> {
+        let is_free = self.busy_keys.lock().insert(key.to_owned());
+        is_free.then(|| KeyClaim(self, key))
+    }
+
+    async fn state(&self, reader: &KeyReader, work: &KeyWork, is_claimed: bool) -> SendResult<KeyState> {
+        match self.target.rules.rule_for(&work.key).filter(|_| !work.key.is_empty()) {
+            _ if !is_claimed => Err(SendError::Alone),
+            Some(rule) => reader.state(work, rule, self.keeps_versions()).await,
+            None => Ok(KeyState::default()),
+        }
+    }
+
+    async fn to_store(&self, reader: &KeyReader, key: &str, state: KeyState) -> SendResult<Amount> {
+        let target = &self.target;
+        StoreWrites { target, reader, key }.send(state).await
+    }
+
+    async fn send_batch(&self, batch: &[KeyWork]) -> Vec<SendResult<Amount>> {
+        let reader = self.reader();
+        let replica = self.to_replica(&reader);
+        let (mut claims, mut keys, mut reads) = (Vec::new(), Vec::new(), Vec::new());
+        for work in batch {
+            let claim = self.claim(&work.key);
+            reads.push(self.state(&reader, work, claim.is_some()).boxed());
+            keys.push(work.key.as_str());
+            claims.push(claim);
+        }
+        let states = Vec::from_iter(keys.into_iter().zip(join_all(reads).await));
+        if self.keeps_versions() {
+            return replica.send_batch(states).await;
+        }
+        let mut outcomes = Vec::new();
+        for (key, state) in states {
+            outcomes.push(match state {
+                Ok(state) if state.versions.iter().any(|version| version.size > BATCHED_BYTES_MAX) => {
+                    Err(SendError::Alone)
+                }
+                Ok(state) => self.to_store(&reader, key, state).await,
+                Err(error) => Err(error),
+            });
+        }
+        outcomes
+    }
+
+    async fn send_alone(&self, slots: &SendSlots, work: &KeyWork) -> SendResult<Amount> {
+        // The key is claimed after the slot, so that the queue never waits behind the large objects of a pass.
+        let _held = loop {
+            let slot = slots.large.acquire().await;
+            if let Some(claim) = self.claim(&work.key) {
+                break (slot, claim);
+            }
+            drop(slot);
+            sleep(BUSY_POLL).await;
+        };
+        for _ in 0..READS_MAX {
+            let reader = self.reader();
+            let replica = self.to_replica(&reader);
+            let state = self.state(&reader, work, true).await?;
+            let outcome = if self.keeps_versions() {
+                replica.send_alone(&work.key, state).await
+            } else {
+                self.to_store(&reader, &work.key, state).await
+            };
+            if outcome != Err(SendError::Alone) {
+                return outcome;
+            }
+        }
+        Err(SendError::Alone)
+    }
+}

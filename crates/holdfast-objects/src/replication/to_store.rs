@@ -1,0 +1,294 @@
+//! Sends current objects to a store that is no Holdfast replica, by plain puts and deletes (rule M13).
+//!
+//! **Invariants.** No request names a version id. An encrypted object is only sent with a demand for encryption.
+//! What the target has is skipped, so retries add no versions there, and two buckets that feed each other come to rest.
+//!
+//! **Weak**: if the node dies during an upload in parts, that upload stays open at the target.
+
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_digest::{Digest, Md5};
+use holdfast_s3::encoding::url::encode_component;
+use holdfast_s3::encoding::{binary, headers, xml};
+use holdfast_s3::model::encryption::SSE_HEADER;
+use holdfast_s3::model::object_headers;
+use holdfast_s3::model::tags::{self, Tags};
+use holdfast_s3::portable::{Frame, PortableEncryption, PortableVersion};
+use holdfast_s3::remote;
+use http::{Method, StatusCode};
+
+use super::key_state::{KeyReader, KeyState};
+use super::target::{ReplicationTarget, SendError, SendResult, TargetAnswer, TargetCall};
+use crate::imports::state::Amount;
+
+/// The metadata of a copy: our version id, a space, and a digest of our ETag, size and metadata.
+const VERSION_METADATA: &str = "x-amz-meta-holdfast-version";
+/// A part is held in memory, because its MD5 precedes it. Objects above 78 GiB need longer parts.
+const PART_BYTES: u64 = 8 << 20;
+const PARTS_MAX: u64 = 10_000;
+
+pub(super) struct StoreWrites<'a> {
+    pub(super) target: &'a ReplicationTarget,
+    pub(super) reader: &'a KeyReader,
+    pub(super) key: &'a str,
+}
+
+/// Stores and proxies that resolve such paths would write or delete another key, or the bucket itself.
+fn is_safe_path(key: &str) -> bool {
+    let segments = || key.split(['/', '\\']);
+    segments().all(|segment| !matches!(segment, "." | "..")) && segments().any(|segment| !segment.is_empty())
+}
+
+fn metadata(version: &PortableVersion) -> Vec<(String, String)> {
+    let is_sent = |name: &str| object_headers::is_stored(name) && name != VERSION_METADATA;
+    version
+        .headers
+        .iter()
+        .filter(|(name, _)| is_sent(name))
+        .cloned()
+        .collect()
+}
+
+fn digest(version: &PortableVersion) -> String {
+    let described = serde_json::to_vec(&(&version.etag, version.size, metadata(version))).unwrap_or_default();
+    blake3::hash(&described).to_hex()[..32].to_owned()
+}
+
+fn tags_of(version: &PortableVersion) -> Tags {
+    Tags::stored(object_headers::get(&version.headers, tags::STORED_HEADER))
+}
+
+fn put_headers(version: &PortableVersion) -> SendResult<Vec<(String, String)>> {
+    let mut sent = metadata(version);
+    sent.push((VERSION_METADATA.into(), format!("{} {}", version.id, digest(version))));
+    let pair = |(name, value): (&String, &String)| format!("{}={}", encode_component(name), encode_component(value));
+    let pairs = Vec::from_iter(tags_of(version).0.iter().map(pair));
+    if !pairs.is_empty() {
+        sent.push((tags::REQUEST_HEADER.into(), pairs.join("&")));
+    }
+    match version.encryption {
+        Some(PortableEncryption::CustomerKey { .. }) => {
+            let why = "it is encrypted by a customer's key (SSE-C), which only a Holdfast replica can take";
+            return Err(SendError::Refused(why.into()));
+        }
+        Some(_) => sent.push((SSE_HEADER.into(), "AES256".into())),
+        None => {}
+    }
+    Ok(sent)
+}
+
+impl StoreWrites<'_> {
+    pub(super) async fn send(&self, mut state: KeyState) -> SendResult<Amount> {
+        let version = state.versions.pop();
+        if !is_safe_path(self.key) && version.is_some() {
+            let why = "another store could take the key for another path, because of its dots or slashes";
+            return Err(SendError::Refused(why.into()));
+        }
+        if !is_safe_path(self.key) || (version.is_none() && state.deletions.is_empty()) {
+            return Ok(Amount::default());
+        }
+        let head = self.target.send(self.call(Method::HEAD, Vec::new())).await?;
+        let held = (head.status != StatusCode::NOT_FOUND)
+            .then(|| head.successful())
+            .transpose()?;
+        let has = |version: &PortableVersion, held: &TargetAnswer| {
+            headers::value(&held.headers, VERSION_METADATA).is_some_and(|text| text.ends_with(&digest(version)))
+        };
+        match (version, held) {
+            (None, None) => Ok(Amount::default()),
+            (None, Some(_)) => {
+                self.target
+                    .send(self.call(Method::DELETE, Vec::new()))
+                    .await?
+                    .successful()?;
+                Ok(Amount { versions: 1, bytes: 0 })
+            }
+            (Some(version), Some(held)) if has(&version, &held) => {
+                let has_tags = held.headers.contains_key("x-amz-tagging-count");
+                self.update_tags(tags_of(&version), has_tags).await?;
+                Ok(Amount::default())
+            }
+            (Some(version), _) => self.put(version).await,
+        }
+    }
+
+    fn call(&self, method: Method, query: Vec<(&'static str, String)>) -> TargetCall<'_> {
+        TargetCall {
+            method,
+            key: self.key,
+            query,
+            ..TargetCall::default()
+        }
+    }
+
+    /// Sends the pieces with their length and their MD5.
+    async fn send_body(&self, mut call: TargetCall<'_>, pieces: Vec<Bytes>) -> SendResult<TargetAnswer> {
+        let (mut md5, mut length) = (Md5::default(), 0);
+        for piece in &pieces {
+            md5.update(piece);
+            length += piece.len();
+            tokio::task::yield_now().await;
+        }
+        call.headers
+            .push(("content-md5".into(), binary::base64(&md5.finalize())));
+        call.headers.push(("content-length".into(), length.to_string()));
+        call.body = Some(stream::iter(pieces).map(Ok).boxed());
+        self.target.send(call).await?.successful()
+    }
+
+    async fn update_tags(&self, tags: Tags, has_tags: bool) -> SendResult<()> {
+        let query = || vec![("tagging", String::new())];
+        if tags.0.is_empty() && !has_tags {
+            return Ok(());
+        }
+        let held = self.target.send(self.call(Method::GET, query())).await?.successful()?;
+        if remote::tags_of(&held.body).is_ok_and(|held| held == tags) {
+            return Ok(());
+        }
+        let document = tags.response().into_body();
+        self.send_body(self.call(Method::PUT, query()), vec![document])
+            .await
+            .map(drop)
+    }
+
+    async fn put(&self, version: PortableVersion) -> SendResult<Amount> {
+        // This refuses an object before its body is read.
+        put_headers(&version)?;
+        let mut frames = self.reader.body(version, 0);
+        let Some(Frame::Version(version)) = frames.try_next().await? else {
+            return Err(SendError::Alone);
+        };
+        let (headers, bytes) = (put_headers(&version)?, version.size);
+        let mut body = BodyParts {
+            frames,
+            piece: Bytes::new(),
+            bytes_left: bytes,
+            part_bytes: PART_BYTES.max(bytes.div_ceil(PARTS_MAX)),
+        };
+        if bytes <= PART_BYTES {
+            let call = TargetCall {
+                headers,
+                ..self.call(Method::PUT, Vec::new())
+            };
+            self.send_body(call, body.next_part().await?).await?;
+        } else {
+            self.upload(headers, body).await?;
+        }
+        Ok(Amount { versions: 1, bytes })
+    }
+
+    async fn upload(&self, mut headers: Vec<(String, String)>, mut body: BodyParts) -> SendResult<()> {
+        let malformed = || SendError::Retry("the target's answer to an upload in parts is not S3's".into());
+        headers.push(("content-length".into(), "0".into()));
+        let call = TargetCall {
+            headers,
+            ..self.call(Method::POST, vec![("uploads", String::new())])
+        };
+        let created = self.target.send(call).await?.successful()?;
+        let created = xml::parse(&created.body, "InitiateMultipartUploadResult").map_err(|_| malformed())?;
+        let id = created.child_text("UploadId").ok_or_else(malformed)?.to_owned();
+        let mut open = OpenUpload(Some((self.target.clone(), self.key.to_owned(), id.clone())));
+        let (mut document, mut number) = (String::from("<CompleteMultipartUpload>"), 0_u32);
+        while body.bytes_left > 0 {
+            number += 1;
+            let query = vec![("partNumber", number.to_string()), ("uploadId", id.clone())];
+            let stored = self
+                .send_body(self.call(Method::PUT, query), body.next_part().await?)
+                .await?;
+            let etag = headers::value(&stored.headers, "etag").filter(|etag| !etag.contains(['<', '&']));
+            let etag = etag.ok_or_else(malformed)?;
+            document += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+        }
+        document += "</CompleteMultipartUpload>";
+        let call = self.call(Method::POST, vec![("uploadId", id)]);
+        let completed = self.send_body(call, vec![document.into()]).await?;
+        // S3 reports a late failure of this request under the status 200.
+        if xml::parse(&completed.body, "CompleteMultipartUploadResult").is_err() {
+            return Err(completed.error());
+        }
+        open.0 = None;
+        Ok(())
+    }
+}
+
+/// Aborts the upload of this key and id at the target if it fails or is cancelled.
+struct OpenUpload(Option<(ReplicationTarget, String, String)>);
+
+impl Drop for OpenUpload {
+    fn drop(&mut self) {
+        let Some(((target, key, id), runtime)) = self.0.take().zip(tokio::runtime::Handle::try_current().ok()) else {
+            return;
+        };
+        runtime.spawn(async move {
+            let call = TargetCall {
+                method: Method::DELETE,
+                key: &key,
+                query: vec![("uploadId", id)],
+                ..TargetCall::default()
+            };
+            if let Err(error) = target.send(call).await.and_then(TargetAnswer::successful) {
+                tracing::warn!(remote = target.rules.remote, object = key, %error, "an upload stays open at the target");
+            }
+        });
+    }
+}
+
+/// Cuts a body into parts of equal length, whatever parts it has here.
+struct BodyParts {
+    frames: BoxStream<'static, SendResult<Frame>>,
+    piece: Bytes,
+    bytes_left: u64,
+    part_bytes: u64,
+}
+
+impl BodyParts {
+    async fn next_part(&mut self) -> SendResult<Vec<Bytes>> {
+        let (mut pieces, mut wanted) = (Vec::new(), self.part_bytes.min(self.bytes_left));
+        self.bytes_left -= wanted;
+        while wanted > 0 {
+            while self.piece.is_empty() {
+                match self.frames.try_next().await? {
+                    Some(Frame::Data(data)) => self.piece = data,
+                    Some(_) => {}
+                    None => return Err(SendError::Retry("its body here is shorter than its size".into())),
+                }
+            }
+            let length = wanted.min(self.piece.len() as u64);
+            pieces.push(self.piece.split_to(length as usize));
+            wanted -= length;
+        }
+        Ok(pieces)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_could_name_another_path_are_not_sent() {
+        assert!(["a", "a/b..c/", "/a", ".a"].into_iter().all(is_safe_path));
+        assert!(
+            !["..", ".", "a/../b", "a\\..\\b", "a/./b", "/", "//"]
+                .into_iter()
+                .any(is_safe_path)
+        );
+    }
+
+    #[test]
+    fn a_copy_has_the_digest_of_its_original() {
+        let original = PortableVersion {
+            headers: vec![("content-type".into(), "text/plain".into())],
+            ..PortableVersion::default()
+        };
+        let mut copy = PortableVersion {
+            headers: put_headers(&original).unwrap(),
+            id: "another".into(),
+            ..original.clone()
+        };
+        assert_eq!(digest(&copy), digest(&original));
+        copy.headers[0].1 = "text/html".into();
+        assert_ne!(digest(&copy), digest(&original));
+    }
+}
