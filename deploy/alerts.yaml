@@ -161,6 +161,13 @@ groups:
         annotations:
           summary: "a bucket refuses writes, because too many of its events wait for a webhook"
           do: "`holdfast webhook list` names both, and `holdfast webhook test NAME` says why the receiver fails"
+      - alert: HoldfastReplicationBehind
+        expr: max by (job) (holdfast_health_finding{kind="replication_behind"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the target of a replicated bucket lacks writes, which a disaster would lose"
+          do: "`holdfast replication status` has the bucket, the lag and the cause"
       - alert: HoldfastImportStalled
         expr: max by (job) (holdfast_health_finding{kind="import_stalled"}) == 1
         for: 15m

@@ -24,6 +24,7 @@ GRANT, GROUPS = "/AccessControlPolicy/AccessControlList/Grant", "http://acs.amaz
 ACL = {f"{GRANT}/Grantee/URI": f"{GROUPS}/s3/LogDelivery", f"{GRANT}/Permission": "READ", "/AccessControlPolicy/Owner/DisplayName": "owner"}
 CORS_RULE, WEBSITE = "/CORSConfiguration/CORSRule", "/WebsiteConfiguration"
 TAG, LIFECYCLE_RULE, SSE = "/Tagging/TagSet/Tag", "/LifecycleConfiguration/Rule", "x-amz-server-side-encryption"
+REPLICATION_RULE = "/ReplicationConfiguration/Rule"
 CIPHER_RULE = "/ServerSideEncryptionConfiguration/Rule"
 # As the key of a probe, this stands for an object under governance retention, in a bucket with object lock.
 LOCKED = "(locked)"
@@ -49,6 +50,8 @@ BASE_INPUTS: dict[str, Inputs] = {
     "PutBucketLifecycleConfiguration": {f"{LIFECYCLE_RULE}/Status": "Enabled", f"{LIFECYCLE_RULE}/Filter": "", f"{LIFECYCLE_RULE}/Expiration/Days": "9"},
     "PutBucketEncryption": {f"{CIPHER_RULE}/ApplyServerSideEncryptionByDefault/SSEAlgorithm": "AES256"},
     "PutBucketNotificationConfiguration": {"/NotificationConfiguration": ""},
+    "PutBucketReplication": {"/ReplicationConfiguration/Role": "probe", f"{REPLICATION_RULE}/Status": "Disabled",
+                             f"{REPLICATION_RULE}/Destination/Bucket": "no-such-target"},
     "PutBucketLogging": {"/BucketLoggingStatus": ""},
     "PutBucketRequestPayment": {"/RequestPaymentConfiguration/Payer": "BucketOwner"},
     "PutBucketVersioning": {"/VersioningConfiguration/Status": "Enabled"},
@@ -280,6 +283,15 @@ _later = {f"{_parent}/{_target}": "arn:aws:sqs:::later", f"{_parent}/Event": _ev
 PROBES["x-amz-skip-destination-validation"] = [Probe("true", r"\A200", _later)]
 _rules += [(tag, {f"{tag}/Key": "k", f"{tag}/Value": "v"}, "Key=a Value=a") for tag in (TAG, _created, f"{_filter}/Tag", f"{_filter}/And/Tag")]
 _rules += [(parent, {}, "Prefix=a ObjectSizeGreaterThan=7 ObjectSizeLessThan=7") for parent in (_filter, f"{_filter}/And")]
+PROBES[f"{REPLICATION_RULE}/Status"] = PROBES[f"{LIFECYCLE_RULE}/Status"]
+_switches = ("DeleteMarkerReplication", "ExistingObjectReplication", "SourceSelectionCriteria/ReplicaModifications")
+_rules += [(REPLICATION_RULE, {}, f"{switch}/Status=Enabled {switch}/Status=Disabled") for switch in _switches]
+_rules += [
+    ("/ReplicationConfiguration", {}, "Role=arn:aws:iam::1:role/probe"),
+    (REPLICATION_RULE, {}, "ID=a Priority=7 Prefix=a"),
+    (f"{REPLICATION_RULE}/Destination", {}, "Bucket=arn:aws:s3:::another StorageClass=STANDARD"),
+    (REPLICATION_RULE, {f"{REPLICATION_RULE}/DeleteMarkerReplication/Status": "Enabled"}, "Filter/Prefix=a Filter/And/Prefix=a"),
+]
 _noncurrent = f"{LIFECYCLE_RULE}/NoncurrentVersionExpiration"
 # These show that an element is stored. The script of its feature shows what it does.
 _rule, _all = f"{WEBSITE}/RoutingRules/RoutingRule", f"{WEBSITE}/RedirectAllRequestsTo"

@@ -349,6 +349,26 @@ def _(op: str, name: str) -> None:
     assert not ok(op, {name: True}, bucket=bucket)["is_finished"] and call("delete_bucket", bucket=bucket).ok
 
 
+@probe("order_replication_pass", ".prune_max")
+def _(op: str, name: str) -> None:
+    bucket, target = (ok("create_bucket", bucket=fresh())["name"] for _ in range(2))
+    assert call(op, {name: 1}, bucket=bucket).status_code == 409
+    for key in ("a", "b"):
+        ok("put_object", bucket=target, key=key)
+    rules = {"Role": "itself", "Rules": [{"Status": "Enabled", "Destination": {"Bucket": target}}]}
+    ok("replace_bucket_configuration", {".configuration": rules}, bucket=bucket, kind="replication")
+    order, deadline = ok(op, {name: 1}, bucket=bucket)["order"], time.monotonic() + 60
+    while True:
+        [last] = [one["last_pass"] for one in ok("list_replication")["buckets"] if one["bucket"] == bucket]
+        if last and last["order"] == order:
+            break
+        assert time.monotonic() < deadline, last
+        time.sleep(0.2)
+    assert (last["surplus"], last["pruned"]) == (2, 1)
+    assert [call("read_object", bucket=target, key=key).status_code for key in ("a", "b")] == [404, 200]
+    ok("remove_bucket_configuration", bucket=bucket, kind="replication")
+
+
 @probe("change_bucket_ownership", ".user .object_ownership")
 def _(op: str, name: str) -> None:
     value = "alice" if name == ".user" else "ObjectWriter"

@@ -13,7 +13,7 @@ from itertools import zip_longest
 from urllib.parse import quote, urlencode
 
 import harness
-from halves import holdfast
+from halves import holdfast, rest
 from harness import MIB, S3_ENDPOINTS, check
 from probes import fresh
 from receiver import Receiver
@@ -26,9 +26,9 @@ REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 SLOW = ("PutBucketCors", "PutBucketWebsite", "PutBucketPolicy", "PutPublicAccessBlock")
 SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
 SLOW += ("PutBucketTagging", "PutBucketLifecycleConfiguration", "PutBucketEncryption", "PutBucketNotificationConfiguration")
-SLOW += ("PutBucketVersioning", "PutObjectLockConfiguration")
+SLOW += ("PutBucketVersioning", "PutObjectLockConfiguration", "PutBucketReplication")
 CONFIGURATIONS = ("acl", "ownershipControls", "cors", "website", "tagging", "lifecycle", "encryption", "notification")
-CONFIGURATIONS += ("versioning", "object-lock")
+CONFIGURATIONS += ("versioning", "object-lock", "replication")
 # These operations need a bucket with object lock.
 ON_LOCKS = ("GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold")
 WITH_LOCK = {"x-amz-bucket-object-lock-enabled": "true"}
@@ -240,6 +240,9 @@ def faults(operation: Operation) -> Iterator[str]:
 
 holdfast("encryption-key", "create", "probe")
 holdfast("webhook", "set", "probe", Receiver().url)
+# The probes' rules name buckets that do not exist there, so nothing is sent.
+remote = {"url": S3_ENDPOINTS[0], "access_key_id": harness.ACCESS_KEY, "secret_access_key": harness.SECRET_KEY}
+rest("PUT", "remotes/probe", json=remote).raise_for_status()
 scene = Scene()
 
 with check("the table names only operations of S3"):

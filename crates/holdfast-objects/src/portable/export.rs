@@ -95,7 +95,8 @@ async fn exported(
     })
 }
 
-async fn describe_all(
+/// The versions in these records, each followed by its hidden siblings.
+pub(crate) async fn describe_all(
     backend: &Backend,
     bucket: &Bucket,
     records: Vec<(String, Record)>,
@@ -122,6 +123,14 @@ async fn describe_all(
 /// The rank comes first, because only the key can contain a slash.
 fn position_text(position: &VersionPosition) -> String {
     format!("{}/{}", position.version_marker().unwrap_or_default(), position.key)
+}
+
+/// The `after` of the page that follows all versions of this key.
+pub(crate) fn position_after(key: &str) -> String {
+    position_text(&VersionPosition {
+        key: key.to_owned(),
+        below: None,
+    })
 }
 
 fn parse_position(after: &str) -> BackendResult<VersionPosition> {
