@@ -330,7 +330,7 @@ def _(op: str, name: str) -> None:
     empty = dict.fromkeys(("keys", "user_quotas", "providers", "webhooks", "remotes", "encryption_keys"), {})
     access = SAVED_ACCESS | empty | {"roles": {role: SAVED_ACCESS["roles"]["reader"]}, "default_object_ownership": None}
     ok(op, {name: True} | {".access": access})
-    assert (role in json.dumps(ok("list_roles"))) == (name == ".access")
+    assert call("delete_role", name=role).status_code == (200 if name == ".access" else 404)
 
 
 @probe("start_restore", ".source .definition .dry_run .activate")
