@@ -1,17 +1,19 @@
-//! An example of every row and message that only an import has. They belong to format level 5.
+//! An example of every row and message that only imports, backups and replication have. They belong to format level 5.
 
 use bytes::Bytes;
 use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::{DATE_HEADER, Revision, StoredBody};
-use holdfast_core::types::ids::{ActorId, RequestId, Tick, VersionId};
+use holdfast_core::types::ids::{ActorId, NodeId, RequestId, Tick, VersionId};
 use holdfast_core::types::import::{
     ID_HEADER, ImportState, ImportedValue, ImportedVersion, imported_dot, tick_of_date,
 };
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Message, OpId};
-use holdfast_core::wire::request::{ClientRequest, Put, PutValue, Request};
+use holdfast_core::wire::request::{
+    Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, Listed, Put, PutValue, ReadGap, Request, WantedBodies,
+};
 
 use crate::samples;
 
@@ -65,6 +67,55 @@ pub fn bucket(import: ImportState) -> RegistryEntry {
     let mut bucket = samples::bucket();
     bucket.settings = settings(import);
     RegistryEntry::Bucket(bucket)
+}
+
+pub fn whole_reads() -> Vec<(&'static str, Message)> {
+    let (op, settings) = (OpId(0x0102), settings(ImportState::Never));
+    let ask = |what| Message::Forward {
+        op,
+        granted_up_to: Tick(0),
+        request: ClientRequest {
+            request: RequestId(1),
+            deadline_ms: 2,
+            what,
+        },
+    };
+    let get = Get {
+        settings,
+        key: samples::object_key(),
+        r: None,
+        bodies: WantedBodies::All,
+        version: Some(VersionId(2)),
+    };
+    let list = List {
+        settings,
+        prefix: "a".into(),
+        delimiter: String::new(),
+        after: "a/b".into(),
+        count_max: 3,
+        what: Listed::Versions { below: None },
+    };
+    let got = GetOutcome {
+        record: Record::new(),
+        bodies: Vec::new(),
+        coordinator: NodeId(1),
+        preference_list: vec![NodeId(1), NodeId(2)],
+        clocks: Vec::new(),
+        down: vec![NodeId(2)],
+        stand_ins: Vec::new(),
+        holders_unheard: Vec::new(),
+    };
+    let gap = ReadGap {
+        silent: vec![NodeId(2), NodeId(3)],
+        has_known_holders: true,
+    };
+    let reply = |answer| Message::ForwardReply { op, answer };
+    vec![
+        ("whole-get", ask(Request::WholeGet(get))),
+        ("whole-list", ask(Request::WholeList(list))),
+        ("whole-got", reply(Answer::WholeGot(Box::new(got), ReadGap::default()))),
+        ("whole-page", reply(Answer::WholePage(ListOutcome::default(), gap))),
+    ]
 }
 
 pub fn messages() -> Vec<(&'static str, Message)> {

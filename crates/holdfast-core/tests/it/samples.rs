@@ -383,6 +383,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
         .chain(crate::layout_samples::messages())
         .chain(crate::version_samples::messages())
         .chain(crate::import_samples::messages())
+        .chain(crate::import_samples::whole_reads())
     {
         add(name, message);
     }
