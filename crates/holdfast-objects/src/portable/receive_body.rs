@@ -31,7 +31,7 @@ use crate::imports::part_notes::{PartNotes, StoredPart, body_of_parts};
 use crate::ingest::idle_timeout::IdleTimeout;
 use crate::records::RecordRef;
 
-/// A sender's explanation is cut to this length before it returns in a receipt.
+/// A reason may quote the sender, so it is cut to this length before it returns in a receipt.
 const REASON_CHARS_MAX: usize = 500;
 
 /// What the writers of one request share.
@@ -50,7 +50,9 @@ pub(super) struct Unstored(pub(super) VersionReceipt);
 pub(super) type ReceiveResult<T> = Result<T, Unstored>;
 
 pub(super) fn refused(why: impl Into<String>) -> Unstored {
-    Unstored(VersionReceipt::Refused { why: why.into() })
+    let why: String = why.into();
+    let why = format!("{why:.REASON_CHARS_MAX$}");
+    Unstored(VersionReceipt::Refused { why })
 }
 
 pub(super) fn failed(why: impl Into<String>) -> Unstored {
