@@ -15,7 +15,7 @@ use holdfast_objects::access::Caller;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::portable::receive::{ReceiveOptions, receipt_frames, receive};
 use holdfast_objects::portable::{FrameSource, encode, export};
-use holdfast_s3::portable::{CONTENT_TYPE, Frame, StreamEnd};
+use holdfast_s3::portable::{CONTENT_TYPE, StreamEnd, VersionFrame};
 use http::{StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -44,7 +44,7 @@ async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResul
     bucket.ok_or_else(|| Problem::no_such_bucket(name))
 }
 
-fn streamed(frames: impl Stream<Item = Frame> + Send + 'static) -> Response {
+fn streamed(frames: impl Stream<Item = VersionFrame> + Send + 'static) -> Response {
     let body = Body::from_stream(encode(frames).map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], body).into_response()
 }
@@ -93,7 +93,9 @@ pub(crate) async fn export_bodies(
     let bucket = open_bucket(&app.backend, &caller, &bucket).await?;
     let wanted = export::read_wanted(FrameSource::new(body.into_data_stream())).await?;
     let bodies = export::bodies(Arc::clone(&app.backend), bucket, wanted);
-    Ok(streamed(bodies.chain(stream::iter([Frame::End(StreamEnd::default())]))))
+    Ok(streamed(
+        bodies.chain(stream::iter([VersionFrame::End(StreamEnd::default())])),
+    ))
 }
 
 /// Write versions of a restore

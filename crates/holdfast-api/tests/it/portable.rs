@@ -10,7 +10,7 @@ use holdfast_objects::hidden_buckets::IMPORT_BUCKET;
 use holdfast_objects::server::Server as _;
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::portable::{
-    Frame, FrameReader, PortableEncryption, PortablePart, PortableVersion, StreamEnd, VersionReceipt,
+    PortableEncryption, PortablePart, PortableVersion, StreamEnd, VersionFrame, VersionFrameReader, VersionReceipt,
 };
 
 use crate::client::Reply;
@@ -52,9 +52,9 @@ fn finish_restore(server: &Server) {
     block_on(client.change_bucket_everywhere(&bucket, |row| row.settings.import = ImportState::Finished)).unwrap();
 }
 
-fn stream_of(frames: &[Frame]) -> BytesMut {
+fn stream_of(frames: &[VersionFrame]) -> BytesMut {
     let mut stream = BytesMut::new();
-    let end = Frame::End(StreamEnd::default());
+    let end = VersionFrame::End(StreamEnd::default());
     frames
         .iter()
         .chain([&end])
@@ -63,13 +63,13 @@ fn stream_of(frames: &[Frame]) -> BytesMut {
 }
 
 /// The frames before the end.
-fn frames_of(reply: Reply) -> Vec<Frame> {
+fn frames_of(reply: Reply) -> Vec<VersionFrame> {
     assert_eq!(reply.status, 200, "{}", reply.text());
-    let (mut reader, mut bytes, mut frames) = (FrameReader::default(), Bytes::from(reply.body), Vec::new());
+    let (mut reader, mut bytes, mut frames) = (VersionFrameReader::default(), Bytes::from(reply.body), Vec::new());
     while let Some(frame) = reader.next(&mut bytes).unwrap() {
         frames.push(frame);
     }
-    assert_eq!(frames.pop(), Some(Frame::End(StreamEnd::default())));
+    assert_eq!(frames.pop(), Some(VersionFrame::End(StreamEnd::default())));
     frames
 }
 
@@ -77,14 +77,16 @@ fn frames_of(reply: Reply) -> Vec<Frame> {
 fn listing(server: &Server) -> Vec<PortableVersion> {
     let frames = frames_of(request(server, "GET", "/v1/backup/buckets/things/versions", &[], b""));
     let version = |frame| match frame {
-        Frame::Version(version) => *version,
+        VersionFrame::Version(version) => *version,
         other => panic!("{other:?}"),
     };
     frames.into_iter().rev().map(version).collect()
 }
 
-fn bodies(server: &Server, versions: &[PortableVersion]) -> Vec<Frame> {
-    let wanted = stream_of(&Vec::from_iter(versions.iter().map(|it| Frame::Wanted(it.address()))));
+fn bodies(server: &Server, versions: &[PortableVersion]) -> Vec<VersionFrame> {
+    let wanted = stream_of(&Vec::from_iter(
+        versions.iter().map(|it| VersionFrame::Wanted(it.address())),
+    ));
     frames_of(request(
         server,
         "POST",
@@ -94,25 +96,28 @@ fn bodies(server: &Server, versions: &[PortableVersion]) -> Vec<Frame> {
     ))
 }
 
-fn send(server: &Server, frames: &[Frame]) -> Vec<VersionReceipt> {
+fn send(server: &Server, frames: &[VersionFrame]) -> Vec<VersionReceipt> {
     let receipt = |frame| match frame {
-        Frame::Receipt(receipt) => receipt,
+        VersionFrame::Receipt(receipt) => receipt,
         other => panic!("{other:?}"),
     };
     let answer = frames_of(request(server, "POST", WRITES, &[], &stream_of(frames)));
     answer.into_iter().map(receipt).collect()
 }
 
-fn heads(versions: &[PortableVersion]) -> Vec<Frame> {
-    versions.iter().map(|it| Frame::Version(Box::new(it.clone()))).collect()
+fn heads(versions: &[PortableVersion]) -> Vec<VersionFrame> {
+    versions
+        .iter()
+        .map(|it| VersionFrame::Version(Box::new(it.clone())))
+        .collect()
 }
 
 /// What must be equal in both clusters. The hashes stand for the data.
-fn content(server: &Server) -> Vec<Frame> {
+fn content(server: &Server) -> Vec<VersionFrame> {
     let mut frames = bodies(server, &listing(server));
-    frames.retain(|frame| !matches!(frame, Frame::Data(_)));
+    frames.retain(|frame| !matches!(frame, VersionFrame::Data(_)));
     for frame in &mut frames {
-        if let Frame::Version(version) = frame {
+        if let VersionFrame::Version(version) = frame {
             version.stamp.clear();
         }
     }
@@ -277,12 +282,17 @@ fn a_body_that_is_gone_or_lost_does_not_stop_the_others() {
     ok(call("PUT", "/things/b").body("newer"), source);
     source.memory.lose_chunks_from(0);
     let mut frames = bodies(source, &versions);
-    frames.retain(|frame| !matches!(frame, Frame::Part(_) | Frame::Data(_) | Frame::PartEnd(_)));
+    frames.retain(|frame| {
+        !matches!(
+            frame,
+            VersionFrame::Part(_) | VersionFrame::Data(_) | VersionFrame::PartEnd(_)
+        )
+    });
     let [
-        Frame::Gone,
-        Frame::Failed(_),
-        Frame::Version(newer),
-        Frame::Version(same),
+        VersionFrame::Gone,
+        VersionFrame::Failed(_),
+        VersionFrame::Version(newer),
+        VersionFrame::Version(same),
     ] = &frames[..]
     else {
         panic!("{frames:?}");
@@ -302,7 +312,7 @@ fn invented(etag: &str, size: u64) -> PortableVersion {
 }
 
 /// A part of one byte, which is its number.
-fn part(number: u16, is_last: bool) -> [Frame; 3] {
+fn part(number: u16, is_last: bool) -> [VersionFrame; 3] {
     let data = [number as u8];
     let head = PortablePart {
         number,
@@ -312,9 +322,9 @@ fn part(number: u16, is_last: bool) -> [Frame; 3] {
     };
     let hash = blake3::hash(&data).into();
     [
-        Frame::Part(head),
-        Frame::Data(data.to_vec().into()),
-        Frame::PartEnd(hash),
+        VersionFrame::Part(head),
+        VersionFrame::Data(data.to_vec().into()),
+        VersionFrame::PartEnd(hash),
     ]
 }
 
@@ -362,13 +372,13 @@ fn a_receiver_stores_nothing_that_an_export_cannot_produce() {
         );
     }
     let mut damaged = whole(invented("etag", 1));
-    damaged[3] = Frame::PartEnd([0; 32]);
+    damaged[3] = VersionFrame::PartEnd([0; 32]);
     assert!(matches!(send(target, &damaged)[..], [VersionReceipt::Failed { .. }]));
-    let deletion = [Frame::Deletion(invented("", 0).address())];
+    let deletion = [VersionFrame::Deletion(invented("", 0).address())];
     assert!(matches!(send(target, &deletion)[..], [VersionReceipt::Refused { .. }]));
     for frames in [
         &part(0, true)[..],
-        &[Frame::Gone],
+        &[VersionFrame::Gone],
         &heads(&vec![PortableVersion::default(); 1_001]),
     ] {
         assert_eq!(request(target, "POST", WRITES, &[], &stream_of(frames)).status, 400);

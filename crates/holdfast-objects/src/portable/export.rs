@@ -9,7 +9,7 @@ use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
-use holdfast_s3::portable::{Frame, PortableVersion, StreamEnd};
+use holdfast_s3::portable::{PortableVersion, StreamEnd, VersionFrame};
 
 use super::describe::{describe, exported_siblings, gap_in_words};
 pub use super::export_bodies::{bodies, read_wanted};
@@ -36,10 +36,12 @@ pub struct ExportedPage {
 
 impl ExportedPage {
     /// The page as the stream of a listing.
-    pub fn into_frames(self) -> impl Iterator<Item = Frame> + Send {
+    pub fn into_frames(self) -> impl Iterator<Item = VersionFrame> + Send {
         let Self { versions, next, gaps } = self;
-        let versions = versions.into_iter().map(|version| Frame::Version(Box::new(version)));
-        versions.chain([Frame::End(StreamEnd { next, gaps })])
+        let versions = versions
+            .into_iter()
+            .map(|version| VersionFrame::Version(Box::new(version)));
+        versions.chain([VersionFrame::End(StreamEnd { next, gaps })])
     }
 }
 

@@ -17,7 +17,8 @@ use holdfast_s3::error::ErrorCode::{InvalidArgument, ServiceUnavailable};
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::portable::{
-    DATA_BYTES_MAX, Frame, PortableEncryption, PortablePart, PortableVersion, VERSIONS_PER_REQUEST_MAX, VersionAddress,
+    DATA_BYTES_MAX, PortableEncryption, PortablePart, PortableVersion, VERSIONS_PER_REQUEST_MAX, VersionAddress,
+    VersionFrame,
 };
 use http_body_util::BodyDataStream;
 
@@ -37,20 +38,20 @@ const VERSIONS_AT_ONCE: usize = 32;
 /// A longer body waits for its turn. So one request reads at most 8 MiB ahead.
 const SMALL_BYTES_MAX: u64 = 256 * 1024;
 
-type Frames = BoxStream<'static, Frame>;
+type Frames = BoxStream<'static, VersionFrame>;
 
 /// Reads a request for bodies to its end.
 pub async fn read_wanted(mut frames: FrameSource<'_>) -> BackendResult<Vec<VersionAddress>> {
     let mut wanted = Vec::new();
     loop {
         match frames.next().await? {
-            Frame::End(_) => return Ok(wanted),
-            Frame::Wanted(_) if wanted.len() == VERSIONS_PER_REQUEST_MAX => {
+            VersionFrame::End(_) => return Ok(wanted),
+            VersionFrame::Wanted(_) if wanted.len() == VERSIONS_PER_REQUEST_MAX => {
                 return Err(malformed(format!(
                     "it wants more than {VERSIONS_PER_REQUEST_MAX} bodies"
                 )));
             }
-            Frame::Wanted(address) => {
+            VersionFrame::Wanted(address) => {
                 check_address(&address.key, &address.id, &address.stamp)?;
                 wanted.push(address);
             }
@@ -61,7 +62,11 @@ pub async fn read_wanted(mut frames: FrameSource<'_>) -> BackendResult<Vec<Versi
 
 /// For each address in order: `Version` and its body, `Gone` or `Failed`. A marker has no body, and `Failed` may replace
 /// the rest of one. The caller adds `End`.
-pub fn bodies(backend: Arc<Backend>, bucket: Arc<Bucket>, wanted: Vec<VersionAddress>) -> BoxStream<'static, Frame> {
+pub fn bodies(
+    backend: Arc<Backend>,
+    bucket: Arc<Bucket>,
+    wanted: Vec<VersionAddress>,
+) -> BoxStream<'static, VersionFrame> {
     let all = async move {
         let null_versions = wanted.iter().filter(|address| address.id == "null").count();
         let sides = SideIndex::read(&backend, &bucket, null_versions).await;
@@ -96,7 +101,7 @@ impl BodyExport {
         match self.find(&address).await {
             Ok(Some(found)) if found.range.end - found.range.start <= SMALL_BYTES_MAX => self.begin(found).await,
             Ok(Some(found)) => stream::once(self.begin(found)).flatten().boxed(),
-            Ok(None) => stream::iter([Frame::Gone]).boxed(),
+            Ok(None) => stream::iter([VersionFrame::Gone]).boxed(),
             Err(error) => stream::iter([failed(error)]).boxed(),
         }
     }
@@ -170,7 +175,7 @@ impl BodyExport {
         let frames = stream::unfold(Box::new(cutter), |mut cutter| async {
             Some((cutter.next().await?, cutter))
         });
-        let head = Frame::Version(Box::new(found.version));
+        let head = VersionFrame::Version(Box::new(found.version));
         stream::iter([head]).chain(frames).boxed()
     }
 }
@@ -216,8 +221,8 @@ fn parts_of(version: &PortableVersion, object: &FoundObject) -> BackendResult<Ve
     Ok(stored.into_iter().enumerate().map(portable).collect())
 }
 
-fn failed(error: OperationError) -> Frame {
-    Frame::Failed(S3Error::from(error).message)
+fn failed(error: OperationError) -> VersionFrame {
+    VersionFrame::Failed(S3Error::from(error).message)
 }
 
 /// Cuts the bytes of one read into the frames of its parts. A single read lets the read-ahead cross their boundaries.
@@ -230,16 +235,16 @@ struct PartCutter {
 }
 
 impl PartCutter {
-    async fn next(&mut self) -> Option<Frame> {
+    async fn next(&mut self) -> Option<VersionFrame> {
         let Some((left, hasher)) = &mut self.open else {
             let part = self.parts.next()?;
             self.open = Some((part.length, blake3::Hasher::new()));
-            return Some(Frame::Part(part));
+            return Some(VersionFrame::Part(part));
         };
         if *left == 0 {
             let hash = hasher.finalize().into();
             self.open = None;
-            return Some(Frame::PartEnd(hash));
+            return Some(VersionFrame::PartEnd(hash));
         }
         while self.piece.is_empty() {
             match self
@@ -259,6 +264,6 @@ impl PartCutter {
         let data = self.piece.split_to(length as usize);
         *left -= length;
         hasher.update(&data);
-        Some(Frame::Data(data))
+        Some(VersionFrame::Data(data))
     }
 }

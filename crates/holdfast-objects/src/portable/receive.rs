@@ -11,7 +11,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::Tenant;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
-use holdfast_s3::portable::{Frame, StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionReceipt};
+use holdfast_s3::portable::{StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionFrame, VersionReceipt};
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 
 use super::receive_body::{KeyFrames, QueuedFrame, Reception};
@@ -72,9 +72,9 @@ pub async fn receive(
 }
 
 /// The answer to a stream of writes.
-pub fn receipt_frames(receipts: Vec<VersionReceipt>) -> impl Iterator<Item = Frame> + Send {
-    let receipts = receipts.into_iter().map(Frame::Receipt);
-    receipts.chain([Frame::End(StreamEnd::default())])
+pub fn receipt_frames(receipts: Vec<VersionReceipt>) -> impl Iterator<Item = VersionFrame> + Send {
+    let receipts = receipts.into_iter().map(VersionFrame::Receipt);
+    receipts.chain([VersionFrame::End(StreamEnd::default())])
 }
 
 /// Opens a queue for each run of frames with one key, and fills it.
@@ -87,10 +87,10 @@ async fn distribute<'a>(
     loop {
         let frame = frames.next().await?;
         let key = match &frame {
-            Frame::End(_) => return Ok(()),
-            Frame::Version(version) => Some(&version.key),
-            Frame::Deletion(address) => Some(&address.key),
-            Frame::Part(_) | Frame::Data(_) | Frame::PartEnd(_) | Frame::Failed(_) => None,
+            VersionFrame::End(_) => return Ok(()),
+            VersionFrame::Version(version) => Some(&version.key),
+            VersionFrame::Deletion(address) => Some(&address.key),
+            VersionFrame::Part(_) | VersionFrame::Data(_) | VersionFrame::PartEnd(_) | VersionFrame::Failed(_) => None,
             _ => return Err(malformed("it may only have versions, their bodies, and deletions")),
         };
         count += usize::from(key.is_some());
@@ -116,14 +116,14 @@ async fn distribute<'a>(
 }
 
 /// The memory that a frame holds, approximately.
-fn bytes_of(frame: &Frame) -> usize {
+fn bytes_of(frame: &VersionFrame) -> usize {
     match frame {
-        Frame::Data(data) => data.len(),
-        Frame::PartEnd(_) => 0,
-        Frame::Failed(why) => why.len(),
-        Frame::Version(version) => serde_json::to_vec(version).map_or(0, |json| json.len()),
-        Frame::Part(part) => serde_json::to_vec(part).map_or(0, |json| json.len()),
-        Frame::Deletion(address) => address.key.len() + address.id.len() + address.stamp.len(),
+        VersionFrame::Data(data) => data.len(),
+        VersionFrame::PartEnd(_) => 0,
+        VersionFrame::Failed(why) => why.len(),
+        VersionFrame::Version(version) => serde_json::to_vec(version).map_or(0, |json| json.len()),
+        VersionFrame::Part(part) => serde_json::to_vec(part).map_or(0, |json| json.len()),
+        VersionFrame::Deletion(address) => address.key.len() + address.id.len() + address.stamp.len(),
         _ => 0,
     }
 }

@@ -18,7 +18,7 @@ use holdfast_node::cluster::{ChunkedWriter, Tenant};
 use holdfast_s3::error::ErrorCode::RequestTimeout;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::object_headers::sort_and_check;
-use holdfast_s3::portable::{Frame, PortablePart, VersionReceipt};
+use holdfast_s3::portable::{PortablePart, VersionFrame, VersionReceipt};
 use tokio::sync::{OnceCell, SemaphorePermit, mpsc};
 
 use super::receive_checks::CheckedVersion;
@@ -83,12 +83,12 @@ impl From<WriteError> for Unstored {
 }
 
 /// A frame, with its share of the memory for queues.
-pub(super) type QueuedFrame<'a> = (Frame, Option<SemaphorePermit<'a>>);
+pub(super) type QueuedFrame<'a> = (VersionFrame, Option<SemaphorePermit<'a>>);
 
 /// The frames of one key.
 pub(super) struct KeyFrames<'a> {
     queue: mpsc::UnboundedReceiver<QueuedFrame<'a>>,
-    returned: Option<Frame>,
+    returned: Option<VersionFrame>,
 }
 
 impl<'a> KeyFrames<'a> {
@@ -99,8 +99,8 @@ impl<'a> KeyFrames<'a> {
     /// Takes the next part, or leaves the frame that stands in its place.
     async fn part(&mut self) -> ReceiveResult<Option<PortablePart>> {
         match self.next().await {
-            Some(Frame::Part(part)) => Ok(Some(part)),
-            other @ (None | Some(Frame::Version(_) | Frame::Deletion(_))) => {
+            Some(VersionFrame::Part(part)) => Ok(Some(part)),
+            other @ (None | Some(VersionFrame::Version(_) | VersionFrame::Deletion(_))) => {
                 self.returned = other;
                 Ok(None)
             }
@@ -109,20 +109,24 @@ impl<'a> KeyFrames<'a> {
     }
 
     /// The outcome of a body that does not continue as it must. The frame stays, because it may begin the next version.
-    fn unexpected(&mut self, frame: Option<Frame>) -> Unstored {
+    fn unexpected(&mut self, frame: Option<VersionFrame>) -> Unstored {
         self.returned = frame;
         match &self.returned {
-            Some(Frame::Failed(why)) => failed(format!("The sender cannot read the body: {why:.REASON_CHARS_MAX$}")),
-            None | Some(Frame::Version(_) | Frame::Deletion(_)) => failed("The body has ended early. Send it again."),
+            Some(VersionFrame::Failed(why)) => {
+                failed(format!("The sender cannot read the body: {why:.REASON_CHARS_MAX$}"))
+            }
+            None | Some(VersionFrame::Version(_) | VersionFrame::Deletion(_)) => {
+                failed("The body has ended early. Send it again.")
+            }
             Some(_) => refused("The frames of the body are out of order, or differ from the length of their part."),
         }
     }
 }
 
 impl Stream for KeyFrames<'_> {
-    type Item = Frame;
+    type Item = VersionFrame;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Frame>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<VersionFrame>> {
         match self.returned.take() {
             Some(frame) => Poll::Ready(Some(frame)),
             None => (self.queue.poll_recv(context)).map(|queued| queued.map(|(frame, _share)| frame)),
@@ -261,9 +265,9 @@ impl BodyReception<'_, '_> {
         let (mut hasher, mut left) = (Box::new(blake3::Hasher::new()), length);
         loop {
             let mut data = match timeout.next(self.frames).await.map_err(OperationError::from)? {
-                Some(Frame::Data(data)) if data.len() as u64 <= left => data,
-                Some(Frame::PartEnd(hash)) if left == 0 && hasher.finalize() == hash => break,
-                Some(Frame::PartEnd(_)) if left == 0 => {
+                Some(VersionFrame::Data(data)) if data.len() as u64 <= left => data,
+                Some(VersionFrame::PartEnd(hash)) if left == 0 && hasher.finalize() == hash => break,
+                Some(VersionFrame::PartEnd(_)) if left == 0 => {
                     return Err(failed(
                         "A part does not match its hash, so it was damaged. Send it again.",
                     ));
@@ -291,8 +295,8 @@ impl BodyReception<'_, '_> {
     async fn skip_bytes(&mut self) -> ReceiveResult<()> {
         loop {
             match self.frames.next().await {
-                Some(Frame::Data(_)) => {}
-                Some(Frame::PartEnd(_)) => return Ok(()),
+                Some(VersionFrame::Data(_)) => {}
+                Some(VersionFrame::PartEnd(_)) => return Ok(()),
                 other => return Err(self.frames.unexpected(other)),
             }
         }

@@ -15,7 +15,7 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
-use holdfast_s3::portable::{Frame, PortableVersion, VersionAddress, VersionReceipt};
+use holdfast_s3::portable::{PortableVersion, VersionAddress, VersionFrame, VersionReceipt};
 
 use super::receive_body::{
     BodyReception, KeyFrames, ReceiveResult, Reception, UncommittedBody, Unstored, failed, refused,
@@ -54,8 +54,8 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         let mut receipts = Vec::new();
         while let Some(frame) = self.frames.next().await {
             let outcome = match frame {
-                Frame::Version(version) => self.take_version(*version).await,
-                Frame::Deletion(address) => Box::pin(self.delete(&address)).await,
+                VersionFrame::Version(version) => self.take_version(*version).await,
+                VersionFrame::Deletion(address) => Box::pin(self.delete(&address)).await,
                 // This is the rest of a body that was not needed, or has failed.
                 _ => continue,
             };

@@ -8,7 +8,7 @@ use futures_core::Stream;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_s3::error::ErrorCode::{IncompleteBody, InvalidRequest};
-use holdfast_s3::portable::{Frame, FrameError, FrameReader};
+use holdfast_s3::portable::{VersionFrame, VersionFrameError, VersionFrameReader};
 
 use crate::error::{BackendResult, OperationError};
 
@@ -19,7 +19,7 @@ const JOINED_BYTES: usize = 64 * 1024;
 pub struct FrameSource<'a> {
     pieces: BoxStream<'a, BackendResult<Bytes>>,
     piece: Bytes,
-    reader: FrameReader,
+    reader: VersionFrameReader,
 }
 
 impl<'a> FrameSource<'a> {
@@ -29,18 +29,18 @@ impl<'a> FrameSource<'a> {
         Self {
             pieces: pieces.map_err(move |error| broken(error).into()).boxed(),
             piece: Bytes::new(),
-            reader: FrameReader::default(),
+            reader: VersionFrameReader::default(),
         }
     }
 
-    /// The next frame. It returns [`Frame::End`] only if the body ends there, and fails if the body ends elsewhere.
-    pub async fn next(&mut self) -> BackendResult<Frame> {
+    /// The next frame. It returns [`VersionFrame::End`] only if the body ends there, and fails if the body ends elsewhere.
+    pub async fn next(&mut self) -> BackendResult<VersionFrame> {
         loop {
             match self.reader.next(&mut self.piece) {
-                Ok(Some(end @ Frame::End(_))) => return self.require_end().await.map(|()| end),
+                Ok(Some(end @ VersionFrame::End(_))) => return self.require_end().await.map(|()| end),
                 Ok(Some(frame)) => return Ok(frame),
                 Ok(None) => {}
-                Err(FrameError(why)) => return Err(malformed(why)),
+                Err(VersionFrameError(why)) => return Err(malformed(why)),
             }
             let cut = || IncompleteBody.because("The stream of versions was cut off before its end. Send it again.");
             self.piece = self.pieces.try_next().await?.ok_or_else(cut)?;
@@ -64,7 +64,7 @@ pub(super) fn malformed(why: impl Display) -> OperationError {
 }
 
 /// The bytes of these frames. It never holds a frame back while it waits for the next.
-pub fn encode<'a>(frames: impl Stream<Item = Frame> + Send + 'a) -> BoxStream<'a, Bytes> {
+pub fn encode<'a>(frames: impl Stream<Item = VersionFrame> + Send + 'a) -> BoxStream<'a, Bytes> {
     let (mut frames, mut large) = (frames.boxed().fuse(), None);
     let pieces = stream::poll_fn(move |context| {
         if let Some(data) = large.take() {

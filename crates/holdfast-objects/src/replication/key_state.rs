@@ -17,7 +17,7 @@ use holdfast_core::wire::request::{ReadGap, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
-use holdfast_s3::portable::{Frame, PortableVersion, VersionAddress};
+use holdfast_s3::portable::{PortableVersion, VersionAddress, VersionFrame};
 
 use super::queue::QueueEntry;
 use super::target::{SendError, SendResult, shortened};
@@ -273,21 +273,27 @@ impl KeyReader {
     }
 
     /// The version and its body. If a put has replaced the null version meanwhile, the frames are those of that put.
-    pub(super) fn body(&self, version: PortableVersion, parts_held: u16) -> BoxStream<'static, SendResult<Frame>> {
+    pub(super) fn body(
+        &self,
+        version: PortableVersion,
+        parts_held: u16,
+    ) -> BoxStream<'static, SendResult<VersionFrame>> {
         let wanted = VersionAddress {
             parts_held,
             ..version.address()
         };
         let frames = export::bodies(Arc::clone(&self.backend), Arc::clone(&self.bucket), vec![wanted]);
-        let check = move |frame: Frame| match frame {
+        let check = move |frame: VersionFrame| match frame {
             // The body is not read by a whole read, so its tags may be older than those that we have.
-            Frame::Version(found) if found.stamp == version.stamp => Ok(Frame::Version(Box::new(version.clone()))),
-            Frame::Version(found) if version.is_hidden_sibling || tick_of(&found) < tick_of(&version) => {
+            VersionFrame::Version(found) if found.stamp == version.stamp => {
+                Ok(VersionFrame::Version(Box::new(version.clone())))
+            }
+            VersionFrame::Version(found) if version.is_hidden_sibling || tick_of(&found) < tick_of(&version) => {
                 Err(SendError::Alone)
             }
-            Frame::Version(found) if found.is_marker => Err(SendError::Alone),
-            Frame::Gone => Err(SendError::Alone),
-            Frame::Failed(why) => Err(SendError::Retry(shortened(&format!("it cannot be read here: {why}")))),
+            VersionFrame::Version(found) if found.is_marker => Err(SendError::Alone),
+            VersionFrame::Gone => Err(SendError::Alone),
+            VersionFrame::Failed(why) => Err(SendError::Retry(shortened(&format!("it cannot be read here: {why}")))),
             frame => Ok(frame),
         };
         frames.map(check).boxed()

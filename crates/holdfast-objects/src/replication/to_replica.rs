@@ -12,8 +12,8 @@ use futures_util::future::{join_all, ready};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_s3::portable::{
-    CONTENT_TYPE, Frame, FrameReader, PortableVersion, REPLICA_PARAMETER, ReplicaOrigin, StreamEnd,
-    VERSIONS_PER_REQUEST_MAX, VersionAddress, VersionReceipt,
+    CONTENT_TYPE, PortableVersion, REPLICA_PARAMETER, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX,
+    VersionAddress, VersionFrame, VersionFrameReader, VersionReceipt,
 };
 use http::Method;
 
@@ -30,7 +30,7 @@ const WINDOW_OFFERS: usize = VERSIONS_PER_REQUEST_MAX / 2;
 /// A key fails after this many rounds that confirm nothing.
 const IDLE_ROUNDS_MAX: u32 = 3;
 
-type FrameStream = BoxStream<'static, SendResult<Frame>>;
+type FrameStream = BoxStream<'static, SendResult<VersionFrame>>;
 
 /// A version or a deletion on its way.
 #[derive(Debug)]
@@ -106,11 +106,11 @@ impl KeyOffers {
         let of_offer = |offer: &Offer| {
             let frame = match offer.body_from {
                 Some(parts_held) => return reader.body(offer.version.clone(), parts_held),
-                None if offer.is_deletion => Frame::Deletion(VersionAddress {
+                None if offer.is_deletion => VersionFrame::Deletion(VersionAddress {
                     stamp: String::new(),
                     ..offer.version.address()
                 }),
-                None => Frame::Version(Box::new(offer.version.clone())),
+                None => VersionFrame::Version(Box::new(offer.version.clone())),
             };
             stream::once(ready(Ok(frame))).boxed()
         };
@@ -207,7 +207,10 @@ impl ReplicaWrites<'_> {
         for (index, key) in keys.iter_mut().enumerate() {
             match key.window() {
                 Some(window) if key.fits_batch(window.clone()) => {
-                    reads.push(key.frames(window.clone(), self.reader).try_collect::<Vec<Frame>>());
+                    reads.push(
+                        key.frames(window.clone(), self.reader)
+                            .try_collect::<Vec<VersionFrame>>(),
+                    );
                     windows.push((index, window));
                 }
                 Some(_) => key.failure = Some(SendError::Alone),
@@ -254,14 +257,14 @@ impl ReplicaWrites<'_> {
 
     async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<Vec<VersionReceipt>> {
         let bucket = &self.reader.bucket;
-        let origin = Frame::Origin(ReplicaOrigin {
+        let origin = VersionFrame::Origin(ReplicaOrigin {
             id: origin_id(&self.reader.backend, bucket.settings.id),
             bucket: bucket.name.clone(),
             has_versions: bucket.settings.versioning.has_versions(),
             has_lock: bucket.settings.versioning == Versioning::Locked,
             read_ms: self.read_ms,
         });
-        let end = Frame::End(StreamEnd::default());
+        let end = VersionFrame::End(StreamEnd::default());
         let frames = stream::iter([Ok(origin)]).chain(frames).chain(stream::iter([Ok(end)]));
         let pieces = frames.flat_map(|frame| stream::iter(frame.map_or_else(|error| vec![Err(error)], pieces_of)));
         let call = TargetCall {
@@ -273,7 +276,7 @@ impl ReplicaWrites<'_> {
         };
         let (frames, _) = read_frames(self.target.send(call).await?.successful()?.body)?;
         let receipts = Vec::from_iter(frames.into_iter().filter_map(|frame| match frame {
-            Frame::Receipt(receipt) => Some(receipt),
+            VersionFrame::Receipt(receipt) => Some(receipt),
             _ => None,
         }));
         if receipts.len() != offer_count {
@@ -283,18 +286,18 @@ impl ReplicaWrites<'_> {
     }
 }
 
-fn pieces_of(frame: Frame) -> Vec<SendResult<Bytes>> {
+fn pieces_of(frame: VersionFrame) -> Vec<SendResult<Bytes>> {
     let mut head = BytesMut::new();
     let data = frame.encode(&mut head);
     [head.freeze()].into_iter().chain(data).map(Ok).collect()
 }
 
-fn read_frames(mut answer: Bytes) -> SendResult<(Vec<Frame>, StreamEnd)> {
-    let (mut reader, mut frames) = (FrameReader::default(), Vec::new());
+fn read_frames(mut answer: Bytes) -> SendResult<(Vec<VersionFrame>, StreamEnd)> {
+    let (mut reader, mut frames) = (VersionFrameReader::default(), Vec::new());
     loop {
         match reader.next(&mut answer) {
-            Ok(Some(Frame::End(end))) => return Ok((frames, end)),
-            Ok(Some(Frame::Failed(why))) => {
+            Ok(Some(VersionFrame::End(end))) => return Ok((frames, end)),
+            Ok(Some(VersionFrame::Failed(why))) => {
                 return Err(SendError::Target(shortened(&format!("the replica has failed: {why}"))));
             }
             Ok(Some(frame)) => frames.push(frame),
@@ -319,7 +322,7 @@ pub(super) async fn list_replica(
     };
     let (frames, end) = read_frames(target.send(call).await?.successful()?.body)?;
     let versions = frames.into_iter().filter_map(|frame| match frame {
-        Frame::Version(version) => Some(*version),
+        VersionFrame::Version(version) => Some(*version),
         _ => None,
     });
     Ok((versions.collect(), end.next))

@@ -14,7 +14,7 @@ use holdfast_s3::encoding::{binary, headers, xml};
 use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::{self, Tags};
-use holdfast_s3::portable::{Frame, PortableEncryption, PortableVersion};
+use holdfast_s3::portable::{PortableEncryption, PortableVersion, VersionFrame};
 use holdfast_s3::remote;
 use http::{Method, StatusCode};
 
@@ -156,7 +156,7 @@ impl StoreWrites<'_> {
         // This refuses an object before its body is read.
         put_headers(&version)?;
         let mut frames = self.reader.body(version, 0);
-        let Some(Frame::Version(version)) = frames.try_next().await? else {
+        let Some(VersionFrame::Version(version)) = frames.try_next().await? else {
             return Err(SendError::Alone);
         };
         let (headers, bytes) = (put_headers(&version)?, version.size);
@@ -236,7 +236,7 @@ impl Drop for OpenUpload {
 
 /// Cuts a body into parts of equal length, whatever parts it has here.
 struct BodyParts {
-    frames: BoxStream<'static, SendResult<Frame>>,
+    frames: BoxStream<'static, SendResult<VersionFrame>>,
     piece: Bytes,
     bytes_left: u64,
     part_bytes: u64,
@@ -249,7 +249,7 @@ impl BodyParts {
         while wanted > 0 {
             while self.piece.is_empty() {
                 match self.frames.try_next().await? {
-                    Some(Frame::Data(data)) => self.piece = data,
+                    Some(VersionFrame::Data(data)) => self.piece = data,
                     Some(_) => {}
                     None => return Err(SendError::Retry("its body here is shorter than its size".into())),
                 }

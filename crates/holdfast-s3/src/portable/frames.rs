@@ -23,7 +23,7 @@ const HEAD_BYTES: usize = 5;
 const DATA: u8 = b'd';
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Frame {
+pub enum VersionFrame {
     Origin(ReplicaOrigin),
     Version(Box<PortableVersion>),
     Deletion(VersionAddress),
@@ -43,10 +43,10 @@ pub enum Frame {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the stream of versions is malformed: {0}")]
-pub struct FrameError(pub String);
+pub struct VersionFrameError(pub String);
 
-impl Frame {
-    /// Appends the frame. It returns the bytes of [`Frame::Data`] instead of copying them, and they must be sent next.
+impl VersionFrame {
+    /// Appends the frame. It returns the bytes of [`VersionFrame::Data`] instead of copying them, and they must be sent next.
     #[must_use]
     pub fn encode(self, to: &mut BytesMut) -> Option<Bytes> {
         let (kind, payload) = match self {
@@ -80,19 +80,21 @@ impl Frame {
         }
     }
 
-    fn decode(kind: u8, payload: &[u8]) -> Result<Self, FrameError> {
+    fn decode(kind: u8, payload: &[u8]) -> Result<Self, VersionFrameError> {
         Ok(match kind {
             b'o' => Self::Origin(parse(payload)?),
             b'v' => Self::Version(parse(payload)?),
             b'x' => Self::Deletion(parse(payload)?),
             b'w' => Self::Wanted(parse(payload)?),
             b'p' => Self::Part(parse(payload)?),
-            b'h' => Self::PartEnd((payload.try_into()).map_err(|_| FrameError("a hash must have 32 bytes".into()))?),
+            b'h' => {
+                Self::PartEnd((payload.try_into()).map_err(|_| VersionFrameError("a hash must have 32 bytes".into()))?)
+            }
             b'g' => Self::Gone,
             b'f' => Self::Failed(parse(payload)?),
             b'r' => Self::Receipt(parse(payload)?),
             b'e' => Self::End(parse(payload)?),
-            _ => return Err(FrameError(format!("a frame has the unknown kind {kind}"))),
+            _ => return Err(VersionFrameError(format!("a frame has the unknown kind {kind}"))),
         })
     }
 }
@@ -101,28 +103,30 @@ fn json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("these types have only texts and numbers")
 }
 
-fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, FrameError> {
-    serde_json::from_slice(payload).map_err(|error| FrameError(format!("{:.200}", error.to_string())))
+fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, VersionFrameError> {
+    serde_json::from_slice(payload).map_err(|error| VersionFrameError(format!("{:.200}", error.to_string())))
 }
 
 /// Cuts frames from bytes that arrive in pieces of any size. It does not copy data.
 #[derive(Default, Debug)]
-pub struct FrameReader {
+pub struct VersionFrameReader {
     /// The beginning of a frame that is not data, or of the head of any frame.
     partial: Vec<u8>,
     data_bytes_left: usize,
 }
 
-impl FrameReader {
+impl VersionFrameReader {
     /// Takes the next frame from `input`. `None`: the input is used up.
-    pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Frame>, FrameError> {
+    pub fn next(&mut self, input: &mut Bytes) -> Result<Option<VersionFrame>, VersionFrameError> {
         while self.data_bytes_left == 0 {
             if !self.fill(HEAD_BYTES, input) {
                 return Ok(None);
             }
             let (kind, length) = (self.partial[0], (&self.partial[1..]).get_u32() as usize);
             if length > if kind == DATA { DATA_BYTES_MAX } else { JSON_BYTES_MAX } {
-                return Err(FrameError(format!("a frame has {length} bytes, which is too many")));
+                return Err(VersionFrameError(format!(
+                    "a frame has {length} bytes, which is too many"
+                )));
             }
             if kind == DATA {
                 self.data_bytes_left = length;
@@ -132,13 +136,13 @@ impl FrameReader {
             if !self.fill(HEAD_BYTES + length, input) {
                 return Ok(None);
             }
-            let frame = Frame::decode(kind, &self.partial[HEAD_BYTES..]);
+            let frame = VersionFrame::decode(kind, &self.partial[HEAD_BYTES..]);
             self.partial.clear();
             return frame.map(Some);
         }
         let data = input.split_to(self.data_bytes_left.min(input.len()));
         self.data_bytes_left -= data.len();
-        Ok((!data.is_empty()).then_some(Frame::Data(data)))
+        Ok((!data.is_empty()).then_some(VersionFrame::Data(data)))
     }
 
     /// Whether the partial frame has reached this length.
@@ -154,13 +158,15 @@ impl FrameReader {
 mod tests {
     use super::*;
 
-    fn read(stream: &[u8], piece_bytes: usize) -> Result<Vec<Frame>, FrameError> {
-        let (mut reader, mut frames) = (FrameReader::default(), Vec::new());
+    fn read(stream: &[u8], piece_bytes: usize) -> Result<Vec<VersionFrame>, VersionFrameError> {
+        let (mut reader, mut frames) = (VersionFrameReader::default(), Vec::new());
         for piece in stream.chunks(piece_bytes) {
             let mut piece = Bytes::copy_from_slice(piece);
             while let Some(frame) = reader.next(&mut piece)? {
                 match (frames.last_mut(), frame) {
-                    (Some(Frame::Data(before)), Frame::Data(more)) => *before = [&before[..], &more].concat().into(),
+                    (Some(VersionFrame::Data(before)), VersionFrame::Data(more)) => {
+                        *before = [&before[..], &more].concat().into()
+                    }
                     (_, frame) => frames.push(frame),
                 }
             }
@@ -171,17 +177,17 @@ mod tests {
     #[test]
     fn frames_are_read_from_pieces_of_any_size() {
         let frames = [
-            Frame::Origin(ReplicaOrigin::default()),
-            Frame::Version(Box::default()),
-            Frame::Part(PortablePart::default()),
-            Frame::Data(Bytes::from_static(b"a body")),
-            Frame::PartEnd([7; 32]),
-            Frame::Gone,
-            Frame::Failed("\"why\"".into()),
-            Frame::Deletion(VersionAddress::default()),
-            Frame::Wanted(VersionAddress::default()),
-            Frame::Receipt(VersionReceipt::NeedsBody { parts_held: 2 }),
-            Frame::End(StreamEnd::default()),
+            VersionFrame::Origin(ReplicaOrigin::default()),
+            VersionFrame::Version(Box::default()),
+            VersionFrame::Part(PortablePart::default()),
+            VersionFrame::Data(Bytes::from_static(b"a body")),
+            VersionFrame::PartEnd([7; 32]),
+            VersionFrame::Gone,
+            VersionFrame::Failed("\"why\"".into()),
+            VersionFrame::Deletion(VersionAddress::default()),
+            VersionFrame::Wanted(VersionAddress::default()),
+            VersionFrame::Receipt(VersionReceipt::NeedsBody { parts_held: 2 }),
+            VersionFrame::End(StreamEnd::default()),
         ];
         let mut stream = BytesMut::new();
         frames.iter().for_each(|frame| frame.clone().append_to(&mut stream));

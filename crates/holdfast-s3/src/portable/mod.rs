@@ -8,9 +8,9 @@ mod frames;
 
 use serde::{Deserialize, Serialize};
 
-pub use frames::{DATA_BYTES_MAX, Frame, FrameError, FrameReader};
+pub use frames::{DATA_BYTES_MAX, VersionFrame, VersionFrameError, VersionFrameReader};
 
-/// The content type of a stream of [`Frame`]s.
+/// The content type of a stream of [`VersionFrame`]s.
 pub const CONTENT_TYPE: &str = "application/vnd.holdfast.versions.v1";
 
 /// The query parameter that addresses a replica on the S3 port, and the header by which `HeadBucket` shows one.

@@ -13,7 +13,7 @@ use holdfast_s3::encoding::time::parse_http_date;
 use reqwest::header::HeaderMap;
 
 use super::compare::{DifferenceKind, KeyComparison};
-use super::details::VersionAddress;
+use super::details::SharedVersion;
 use super::listing::{CheckedKey, CheckedVersion, NULL_ID, VersionListing};
 use crate::commands::import::source::{SourceError, StoreReader};
 use crate::failure::{Exit, Failure};
@@ -99,7 +99,7 @@ impl BucketCheck<'_> {
         let mut comparison = KeyComparison::of(&source, &here, self.created_ms);
         let is_current = |version: &CheckedVersion| [&source, &here].iter().all(|all| all.first() == Some(version));
         let details = stream::iter(std::mem::take(&mut comparison.alike)).map(async |version| {
-            let address = VersionAddress {
+            let address = SharedVersion {
                 bucket: self.bucket,
                 key: &key,
                 id: Some(version.id.as_str()).filter(|id| *id != NULL_ID || !is_current(&version)),
@@ -132,7 +132,7 @@ impl BucketCheck<'_> {
     async fn hidden_versions(&self, key: &str, here: &[CheckedVersion]) -> Result<Vec<CheckedVersion>, Failure> {
         let mut found = Vec::new();
         for version in here {
-            let address = VersionAddress {
+            let address = SharedVersion {
                 bucket: self.bucket,
                 key,
                 id: Some(version.id.as_str()).filter(|id| *id != NULL_ID || here.len() > 1),

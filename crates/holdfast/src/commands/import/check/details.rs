@@ -15,14 +15,14 @@ type VersionDetails = BTreeMap<String, String>;
 
 /// A version that both stores have.
 #[derive(Clone, Copy)]
-pub struct VersionAddress<'a> {
+pub struct SharedVersion<'a> {
     pub bucket: &'a str,
     pub key: &'a str,
     /// `None`: the current version. A store without versions may refuse every id.
     pub id: Option<&'a str>,
 }
 
-impl<'a> VersionAddress<'a> {
+impl<'a> SharedVersion<'a> {
     pub fn request(self, method: Method) -> S3Request<'a> {
         let mut request = S3Request::object(method, self.bucket, self.key);
         request.query.extend(self.id.map(|id| ("versionId", id.into())));
