@@ -25,6 +25,7 @@ use crate::commands::objects::share::{self, ShareArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::sync::{self, SyncArgs};
 use crate::commands::remotes::{self, RemoteCommand};
+use crate::commands::replication::{self, ReplicationCommand};
 use crate::commands::secrets::encryption_key::{self, EncryptionKeyCommand};
 use crate::commands::secrets::{self, SecretCommand};
 use crate::commands::versions::history::{self, HistoryArgs};
@@ -95,6 +96,9 @@ pub enum CliCommand {
     Rewind(RewindArgs),
     Lock(LockArgs),
     Import(Box<ImportArgs>),
+    /// Watch the buckets that are sent to another store, and promote replicas
+    #[command(subcommand)]
+    Replication(ReplicationCommand),
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
@@ -116,7 +120,7 @@ pub enum CliCommand {
     /// Manage the webhooks that receive the events of buckets
     #[command(subcommand)]
     Webhook(WebhookCommand),
-    /// Manage the addresses and keys of other S3 stores, for import, cp and sync
+    /// Manage the addresses and keys of other S3 stores, for import, replication, cp and sync
     #[command(subcommand)]
     Remote(RemoteCommand),
     /// Show or change a bucket: versions, lock, expiry, quota, encryption, policy, website
@@ -170,6 +174,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Rewind(args) => rewind::run(args, json).await,
         CliCommand::Lock(args) => lock::run(args, json).await,
         CliCommand::Import(args) => import::run(*args, json).await,
+        CliCommand::Replication(command) => replication::run(command, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secrets::run(command, json).await,
         CliCommand::User(command) => user::run(command, json).await,

@@ -28,7 +28,8 @@ use crate::http::{RequestBody, RequestInfo};
 
 /// What is known about a request before it is authenticated.
 pub(super) struct Arrival<'a> {
-    pub(super) row: &'static OperationRow,
+    /// The name of the operation.
+    pub(super) name: &'static str,
     pub(super) source: RequestSource,
     pub(super) address: IpAddr,
     pub(super) host: Option<&'a UnlistedHost<'a>>,
@@ -47,11 +48,11 @@ pub(super) struct ParsedRequest {
 impl S3App {
     pub(super) async fn receive(
         &self,
+        row: &'static OperationRow,
         arrival: Arrival<'_>,
         request: S3Head,
         body: RequestBody,
     ) -> S3Result<ParsedRequest> {
-        let row = arrival.row;
         // A bucket needs an owner, so no policy lets an anonymous client create one.
         let (caller, payload) = if request.is_anonymous() && row.name != "CreateBucket" {
             (stranger(arrival.source.clone()), request.unsigned_payload()?)
@@ -83,11 +84,12 @@ impl S3App {
     /// A form has its credentials and its key among its fields, so their memory is charged to its address.
     pub(super) async fn receive_form(
         &self,
+        row: &OperationRow,
         arrival: Arrival<'_>,
         mut request: S3Head,
         mut body: RequestBody,
     ) -> S3Result<ParsedRequest> {
-        arrival.row.check(&request)?;
+        row.check(&request)?;
         let sender = Tenant::named(arrival.address);
         let form = body::read_form_fields(&request, &mut body, &self.form_fields, sender).await?;
         let caller = if form.fields.is_anonymous() {
@@ -132,8 +134,12 @@ impl S3App {
         Ok(())
     }
 
-    async fn signer(&self, arrival: &Arrival<'_>, signature: &Signature) -> S3Result<(Caller, SignedPayload)> {
-        let (name, source) = (arrival.row.name, arrival.source.clone());
+    pub(super) async fn signer(
+        &self,
+        arrival: &Arrival<'_>,
+        signature: &Signature,
+    ) -> S3Result<(Caller, SignedPayload)> {
+        let (name, source) = (arrival.name, arrival.source.clone());
         let (caller, payload) = self.authenticator.signer(signature, Some(name), source).await?;
         // The id of a temporary key does not identify its holder.
         let who = if caller.temporary.is_some() {
@@ -145,7 +151,7 @@ impl S3App {
         Ok((caller, payload))
     }
 
-    async fn begin(&self, arrival: &Arrival<'_>, caller: &Caller, request: &S3Head) -> S3Result<()> {
+    pub(super) async fn begin(&self, arrival: &Arrival<'_>, caller: &Caller, request: &S3Head) -> S3Result<()> {
         let slot = arrival.note.take_slot(&self.backend.fairness, caller);
         slot.map_err(OperationError::Read)?;
         match arrival.host {

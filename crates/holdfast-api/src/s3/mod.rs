@@ -1,8 +1,8 @@
 //! The S3 front end. It takes each request through the steps of [`holdfast_s3`], and adds what that library
 //! does without: the socket, the clock, the secrets, and the calls of [`holdfast_objects::operations`].
 //! `admission` authenticates and parses a request, and `dispatch` hands it to a handler in `objects`,
-//! `multipart`, `listings`, `buckets`, `configurations`, `access`, `acls` or `versions`. `website`, `sts`
-//! and `minio` serve the other protocols on this port.
+//! `multipart`, `listings`, `buckets`, `configurations`, `access`, `acls` or `versions`. `website`, `sts`,
+//! `replicas` and `minio` serve the other protocols on this port.
 
 mod access;
 mod acls;
@@ -20,6 +20,7 @@ mod minio;
 mod multipart;
 mod object_details;
 mod objects;
+mod replicas;
 mod sts;
 mod versions;
 mod website;
@@ -198,18 +199,24 @@ impl S3App {
         if let Some(response) = self.answer_as_minio(&request, connection, log.note()).await? {
             return Ok(response);
         }
-        let row = table::route(&request)?;
-        log.note().identify(row.name, None);
-        let arrival = Arrival {
-            row,
-            source,
-            address: connection.remote.ip(),
-            host,
-            note: log.note(),
+        let arrival = |name| {
+            log.note().identify(name, None);
+            Arrival {
+                name,
+                source,
+                address: connection.remote.ip(),
+                host,
+                note: log.note(),
+            }
         };
+        if let Some(name) = replicas::operation_of(&request)? {
+            return Box::pin(self.serve_replica(arrival(name), request, body)).await;
+        }
+        let row = table::route(&request)?;
+        let arrival = arrival(row.name);
         let parsed = match row.body {
-            BodyKind::Form => Box::pin(self.receive_form(arrival, request, body)).await,
-            _ => Box::pin(self.receive(arrival, request, body)).await,
+            BodyKind::Form => Box::pin(self.receive_form(row, arrival, request, body)).await,
+            _ => Box::pin(self.receive(row, arrival, request, body)).await,
         };
         let ParsedRequest {
             request,

@@ -65,6 +65,8 @@ pub struct ReplicationPass {
     pub surplus: u64,
     /// Deleted at the target
     pub pruned: u64,
+    /// It may have missed writes, because too many nodes were down
+    pub has_gaps: bool,
 }
 
 /// Begins a pass now, in place of one that is under way

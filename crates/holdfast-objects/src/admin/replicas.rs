@@ -14,8 +14,8 @@ use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
-use holdfast_s3::portable::ReplicaOrigin;
+use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, InvalidRequest};
+use holdfast_s3::portable::{ReplicaOrigin, VersionFrame, VersionReceipt};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
@@ -28,6 +28,9 @@ use crate::buckets::versioning::{VersioningChange, change_versioning, require_ve
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::state::{forget_import, import_bucket, read_entry, write_entry};
+use crate::portable::FrameSource;
+use crate::portable::export::{self, ExportedPage};
+use crate::portable::receive::{ReceiveOptions, receive};
 
 /// The setting of a bucket that holds its [`OriginBinding`].
 const ORIGIN_SETTING: &str = "replica-origin";
@@ -160,7 +163,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaRepo
 pub struct ReplicaAccess<'a> {
     backend: &'a Backend,
     caller: &'a Caller,
-    pub bucket: Arc<Bucket>,
+    bucket: Arc<Bucket>,
 }
 
 impl<'a> ReplicaAccess<'a> {
@@ -178,21 +181,40 @@ impl<'a> ReplicaAccess<'a> {
         })
     }
 
-    /// Refuses a client that may not list all versions.
-    pub fn require_listing(&self) -> BackendResult<()> {
+    /// A page of the replica's versions, for a client that may list all of them.
+    pub async fn list(&self, after: &str) -> BackendResult<ExportedPage> {
         let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
-        (self.backend.authorize(self.caller, &bucket.name, Some(bucket), wanted)).map(drop)
+        (self.backend).authorize(self.caller, &bucket.name, Some(bucket), wanted)?;
+        export::page(self.backend, bucket, "", after).await
+    }
+
+    /// Takes a whole stream of writes, and returns one receipt for each version and deletion.
+    pub async fn write(&mut self, mut frames: FrameSource<'_>) -> BackendResult<Vec<VersionReceipt>> {
+        let VersionFrame::Origin(origin) = frames.next().await? else {
+            return Err(InvalidRequest
+                .because("A stream to a replica must begin with its origin.")
+                .into());
+        };
+        self.admit_origin(&origin).await?;
+        let options = ReceiveOptions {
+            read_ms: Some(origin.read_ms),
+            rights: Some(&|key, deletes| self.require_write(key, deletes)),
+            tenant: self.caller.tenant(),
+        };
+        let receipts = receive(self.backend, &self.bucket, frames, options).await;
+        self.require_unpromoted().await?;
+        receipts
     }
 
     /// Refuses a write of this key that the client may not make. As in AWS, a delete marker counts as a deletion.
-    pub fn require_write(&self, key: &str, deletes: bool) -> BackendResult<()> {
+    fn require_write(&self, key: &str, deletes: bool) -> BackendResult<()> {
         let action = if deletes { "ReplicateDelete" } else { "ReplicateObject" };
         let (bucket, wanted) = (&*self.bucket, WantedAction::on_object(action, key));
         (self.backend).require_replicator(self.caller, &bucket.name, Some(bucket), wanted)
     }
 
     /// Refuses a second origin, and gives the replica the versioning and the object lock that its origin has.
-    pub async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<()> {
+    async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<()> {
         let bound = self.bind(origin).await?;
         if bound.id != origin.id {
             return Err(wrong_state(format!(
@@ -241,7 +263,7 @@ impl<'a> ReplicaAccess<'a> {
     }
 
     /// Stores the time of this contact. A failure is ignored, because the time only informs operators.
-    pub async fn note_contact(&self) {
+    async fn note_contact(&self) {
         let (backend, id, now_ms) = (self.backend, self.bucket.settings.id, unix_ms());
         {
             let mut noted = backend.replica_contacts.lock();
@@ -257,7 +279,7 @@ impl<'a> ReplicaAccess<'a> {
     }
 
     /// Refuses a request whose replica was promoted while it ran, so that the origin learns why its writes failed.
-    pub async fn require_unpromoted(&self) -> BackendResult<()> {
+    async fn require_unpromoted(&self) -> BackendResult<()> {
         let now = self.backend.client.bucket(&self.bucket.name).await?;
         now.map_or(Ok(()), |bucket| require_replica(&bucket))
     }

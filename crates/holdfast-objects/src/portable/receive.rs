@@ -15,7 +15,7 @@ use holdfast_s3::portable::{StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionFrame, V
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 
 use super::receive_body::{KeyFrames, QueuedFrame, Reception};
-use super::receive_key::KeyWriter;
+use super::receive_key::{KeyWriter, WriteRights};
 use super::stream::{FrameSource, malformed};
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -29,12 +29,12 @@ const QUEUED_BYTES_MAX: usize = 8 << 20;
 const FRAME_BYTES_MIN: usize = 256;
 
 /// What the caller knows of the sender. The default suits a restore.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct ReceiveOptions {
+#[derive(Clone, Copy, Default)]
+pub struct ReceiveOptions<'a> {
     /// The `read_ms` of a replica's origin.
     pub read_ms: Option<u64>,
-    /// Without this right, each deletion is refused.
-    pub may_delete: bool,
+    /// `None`: the sender is an operator.
+    pub rights: Option<WriteRights<'a>>,
     /// Who is charged for the memory of bodies.
     pub tenant: Tenant,
 }
@@ -45,7 +45,7 @@ pub async fn receive(
     backend: &Backend,
     bucket: &Bucket,
     mut frames: FrameSource<'_>,
-    options: ReceiveOptions,
+    options: ReceiveOptions<'_>,
 ) -> BackendResult<Vec<VersionReceipt>> {
     if !matches!(bucket.settings.import, ImportState::Restoring | ImportState::Replica) {
         let message = format!("The bucket {} is neither being restored nor a replica.", bucket.name);
@@ -53,7 +53,6 @@ pub async fn receive(
     }
     let reception = &Reception {
         is_replica: bucket.settings.import == ImportState::Replica,
-        may_delete: options.may_delete,
         read_ms: options.read_ms,
         tenant: options.tenant,
         uses_encryption: OnceCell::new(),
@@ -61,7 +60,8 @@ pub async fn receive(
     let room = Semaphore::new(QUEUED_BYTES_MAX);
     let (keys, mut begun) = mpsc::channel(1);
     let write = |(key, queue): (String, _)| async move {
-        let writer = KeyWriter::new(RecordRef::new(backend, bucket, &key), reception, KeyFrames::new(queue));
+        let target = RecordRef::new(backend, bucket, &key);
+        let writer = KeyWriter::new(target, reception, options.rights, KeyFrames::new(queue));
         writer.run().await
     };
     let writers = stream::poll_fn(move |context| begun.poll_recv(context)).map(write);

@@ -37,7 +37,6 @@ const REASON_CHARS_MAX: usize = 500;
 /// What the writers of one request share.
 pub(super) struct Reception {
     pub(super) is_replica: bool,
-    pub(super) may_delete: bool,
     pub(super) read_ms: Option<u64>,
     pub(super) tenant: Tenant,
     /// Set once the bucket's row says that it has encrypted objects, so that only one writer changes the row.

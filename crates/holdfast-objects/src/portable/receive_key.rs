@@ -23,6 +23,7 @@ use super::receive_body::{
 use super::receive_checks::{CheckedVersion, check_address, check_version};
 use crate::attributes::{Attribute, Attributes};
 use crate::buckets::ownership::refuse_public_acl;
+use crate::error::BackendResult;
 use crate::imports::writes::{can_lock, is_locked};
 use crate::quotas::{QuotaDemand, WriteQuotas};
 use crate::records::RecordRef;
@@ -30,23 +31,36 @@ use crate::records::RecordRef;
 /// The core allows a key as many siblings.
 const HIDDEN_SIBLINGS_MAX: usize = 100;
 
+/// Refuses a write of this key that the sender may not make. The flag marks a deletion or a delete marker.
+pub type WriteRights<'a> = &'a (dyn Fn(&str, bool) -> BackendResult<()> + Sync);
+
 pub(super) struct KeyWriter<'a, 'q> {
     target: RecordRef<'a>,
     reception: &'a Reception,
+    rights: Option<WriteRights<'a>>,
     frames: KeyFrames<'q>,
     chain: VersionChain,
     /// The receipt for all later versions, because the chain lacks the rank of one whose record could not be read.
     broken: Option<VersionReceipt>,
+    /// A hidden sibling must be sent again. The values above it wait for that, because it could not be put below them later.
+    awaits_hidden: bool,
 }
 
 impl<'a, 'q> KeyWriter<'a, 'q> {
-    pub(super) fn new(target: RecordRef<'a>, reception: &'a Reception, frames: KeyFrames<'q>) -> Self {
+    pub(super) fn new(
+        target: RecordRef<'a>,
+        reception: &'a Reception,
+        rights: Option<WriteRights<'a>>,
+        frames: KeyFrames<'q>,
+    ) -> Self {
         Self {
             target,
             reception,
+            rights,
             frames,
             chain: VersionChain::new(reception.read_ms),
             broken: None,
+            awaits_hidden: false,
         }
     }
 
@@ -69,7 +83,20 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         if self.reception.is_replica {
             refuse_public_acl(&Attributes::new(&version.headers).get(), &self.target.bucket.access)?;
         }
-        self.write(&version).await
+        self.require_right(version.facts.is_marker)?;
+        let outcome = self.write(&version).await;
+        let comes_again = matches!(
+            outcome,
+            Err(Unstored(
+                VersionReceipt::NeedsBody { .. } | VersionReceipt::Failed { .. }
+            ))
+        );
+        self.awaits_hidden = version.is_hidden_sibling && (self.awaits_hidden || comes_again);
+        outcome
+    }
+
+    fn require_right(&self, deletes: bool) -> BackendResult<()> {
+        self.rights.map_or(Ok(()), |require| require(self.target.key, deletes))
     }
 
     async fn record(&self, version: VersionId) -> ReceiveResult<Record> {
@@ -95,6 +122,9 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
             (ReceiveStep::Present, Some(own)) => return self.amend(version, own).await,
             (step, _) => tick_of(step)?,
         };
+        if self.awaits_hidden {
+            return Err(Unstored(VersionReceipt::NeedsBody { parts_held: 0 }));
+        }
         if record.siblings().iter().filter(|own| own.dot.tick == tick).count() >= HIDDEN_SIBLINGS_MAX {
             return Err(refused(format!(
                 "A key may have {HIDDEN_SIBLINGS_MAX} hidden siblings."
@@ -170,11 +200,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         if !self.reception.is_replica {
             return Err(refused("A restore deletes nothing."));
         }
-        if !self.reception.may_delete {
-            return Err(refused(
-                "The key may not delete in the replica. Allow it s3:ReplicateDelete.",
-            ));
-        }
+        self.require_right(true)?;
         let id = check_address(&address.key, &address.id, &address.stamp)?;
         if !id.is_null() && !self.target.bucket.settings.versioning.has_versions() {
             return Ok(VersionReceipt::Present);

@@ -113,6 +113,11 @@ impl ReplicationBacklog {
             .retain(|_, retry| !matches!(retry.error, SendError::Target(_)));
     }
 
+    /// Lets the next scan offer all keys that have failed.
+    pub(super) fn forget_failures(&mut self) {
+        self.retries.clear();
+    }
+
     pub(super) fn problems(&mut self, now: Instant) -> KeyList {
         self.retries.retain(|_, retry| now < retry.due + RETRY_KEPT_FOR);
         let mut problems = KeyList::default();

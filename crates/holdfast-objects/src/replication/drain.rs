@@ -143,6 +143,11 @@ impl QueueDrain<'_> {
         entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
             self.run.owe_pass(newest_ms + lateness_ms(&self.run.backend));
+            self.run
+                .progress
+                .lock()
+                .replaced_since_ms
+                .get_or_insert(entries[0].queued_ms);
             self.run.save().await?;
             self.run.queue().delete_all(entries).await?;
         }

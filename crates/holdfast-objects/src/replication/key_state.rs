@@ -39,6 +39,8 @@ pub(super) struct KeyWork {
     pub(super) entries: Vec<QueueEntry>,
     /// A pass has found nothing of the key at the target.
     pub(super) is_missing: bool,
+    /// The date of the null version that a pass has found in a replica.
+    pub(super) held_null_ms: Option<u64>,
     /// The ids of the versions that a pass wants to prune. If there are any, no version is sent.
     pub(super) surplus: Vec<String>,
 }
@@ -51,6 +53,8 @@ pub(super) struct KeyState {
     pub(super) deletions: BTreeSet<String>,
     /// The target probably lacks the versions from this tick on.
     pub(super) missing_from: u64,
+    /// No client's write has asked for this state, so it must not replace a newer object.
+    pub(super) is_of_pass: bool,
 }
 
 #[derive(Clone)]
@@ -66,6 +70,17 @@ type NamedRecords = BTreeMap<VersionId, (Record, ReadGap)>;
 
 pub(super) fn tick_of(version: &PortableVersion) -> u64 {
     parse_dot(&version.stamp).map_or(0, |dot| dot.tick.0)
+}
+
+/// Whether this is the shown value of a null version.
+pub(super) fn is_null(version: &PortableVersion) -> bool {
+    !version.is_hidden_sibling && VersionName::parse(&version.id).is_ok_and(|name| name.is_null())
+}
+
+/// The target's object may be the only copy of a write that this cluster has lost (rule M12).
+pub(super) fn newer_at_target() -> SendError {
+    let why = "the target has a newer object, which this cluster may have lost; copy it back, or write the key again";
+    SendError::Refused(why.into())
 }
 
 fn version_id(name: &str) -> VersionId {
@@ -147,12 +162,16 @@ impl KeyReader {
                 _ => {}
             }
         }
+        state.is_of_pass = work.entries.is_empty();
         let is_new = |entry: &&QueueEntry| matches!(entry.write.kind, ChangeKind::Put | ChangeKind::Marker);
         let new_from = work.entries.iter().filter(is_new).map(|entry| entry.write.tick).min();
         state.missing_from = new_from.unwrap_or(if work.is_missing { 0 } else { u64::MAX });
         if keeps_versions {
-            let listed_from = if work.entries.is_empty() { Some(0) } else { new_from };
+            let listed_from = if state.is_of_pass { Some(0) } else { new_from };
             state.versions = self.chain(&work.key, records, listed_from).await?;
+            if (state.versions.iter()).any(|version| is_null(version) && Some(version.date_ms) < work.held_null_ms) {
+                return Err(newer_at_target());
+            }
         } else {
             self.keep_current(work, rule, records, &mut state).await?;
         }

@@ -19,13 +19,13 @@ use holdfast_s3::remote::{RemotePage, RemoteWalk};
 use tokio::time::sleep;
 use tracing::info;
 
-use super::key_state::{KeyReader, KeyWork};
+use super::key_state::{KeyReader, KeyWork, is_null};
 use super::run::{FailedLoop, ReplicationRun};
 use super::sender::SendSlots;
 use super::state::{PassProgress, ReplicationOrders, ReplicationProgress};
 use super::target::{SendError, SendResult, TargetCall, shortened};
 use super::to_replica::list_replica;
-use crate::imports::state::Amount;
+use crate::imports::state::{Amount, KeyList};
 use crate::portable::export;
 
 /// The job checks in memory this often whether a pass is due.
@@ -63,14 +63,24 @@ fn due_pass(
     (now_ms >= next_ms && now_ms > progress.unqueued_until_ms).then(|| PassProgress {
         order: orders.order,
         began_ms: now_ms,
-        prune_max: if is_ordered { orders.prune_max } else { 0 },
         // An order's limit holds for all attempts at it together.
+        prune_max: replaced.map_or(if is_ordered { orders.prune_max } else { 0 }, |pass| pass.prune_max),
         pruned: replaced.map_or(0, |pass| pass.pruned),
         ..PassProgress::default()
     })
 }
 
 impl ReplicationRun {
+    fn begin_pass(&self, pass: &PassProgress) {
+        let mut progress = self.progress.lock();
+        progress.pass = Some(pass.clone());
+        // An operator who orders a pass has probably removed the cause of failures, and waits for the result.
+        if pass.order > progress.last_pass.as_ref().map_or(0, |last| last.order) {
+            progress.problems = KeyList::default();
+            self.backlog.lock().forget_failures();
+        }
+    }
+
     pub(crate) async fn run_passes(&self) {
         let due = || {
             due_pass(
@@ -87,7 +97,7 @@ impl ReplicationRun {
                 continue;
             };
             let began_ms = pass.began_ms;
-            self.progress.lock().pass = Some(pass.clone());
+            self.begin_pass(&pass);
             let is_replaced = async {
                 while due().is_some_and(|pass| pass.began_ms == began_ms) {
                     sleep(DUE_POLL).await;
@@ -237,7 +247,7 @@ impl<'a> Comparison<'a> {
         );
         let mut progress = run.progress.lock();
         if !self.pass.has_gaps && self.pass.began_ms > progress.unqueued_until_ms {
-            progress.unqueued_until_ms = 0;
+            (progress.unqueued_until_ms, progress.replaced_since_ms) = (0, None);
         }
         progress.pass = None;
         progress.last_pass = Some(PassProgress {
@@ -337,6 +347,7 @@ impl<'a> Comparison<'a> {
             key: key.to_owned(),
             entries: Vec::new(),
             is_missing: listed.1.is_empty(),
+            held_null_ms: (listed.1.iter()).find(|held| is_null(held)).map(|held| held.date_ms),
             surplus,
         };
         (
@@ -353,7 +364,7 @@ impl<'a> Comparison<'a> {
             reserved += work.surplus.len() as u64;
             !work.surplus.is_empty()
         });
-        if works.is_empty() {
+        if works.is_empty() || unix_ms() > self.run.orders().prune_until_ms {
             return;
         }
         // The count is stored first, so that a node that takes over cannot exceed the limit.
@@ -457,10 +468,16 @@ mod tests {
         };
         let mut progress = ReplicationProgress::default();
         let pass = due_pass(&progress, orders, 1_000, 10).unwrap();
-        (progress.pass, progress.unqueued_until_ms) = (Some(PassProgress { pruned: 3, ..pass }), 20);
+        assert_eq!(pass.prune_max, 5);
+        let after_failure = PassProgress {
+            pruned: 3,
+            prune_max: 4,
+            ..pass
+        };
+        (progress.pass, progress.unqueued_until_ms) = (Some(after_failure), 20);
         assert_eq!(due_pass(&progress, orders, 1_000, 20), None);
         let again = due_pass(&progress, orders, 1_000, 21).unwrap();
-        assert_eq!((again.began_ms, again.prune_max, again.pruned), (21, 5, 3));
+        assert_eq!((again.began_ms, again.prune_max, again.pruned), (21, 4, 3));
         (progress.pass, progress.last_pass) = (None, Some(again));
         assert_eq!(due_pass(&progress, orders, 1_000, 1_000), None);
         assert_eq!(due_pass(&progress, orders, 1_000, 1_021).unwrap().prune_max, 0);

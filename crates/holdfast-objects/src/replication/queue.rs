@@ -3,7 +3,6 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::PutValue;
-use holdfast_node::clock::unix_ms;
 
 use crate::attributes::{Attributes, QueuedKey};
 use crate::backend::Backend;
@@ -43,13 +42,6 @@ pub struct QueueCount {
     pub(super) oldest_ms: Option<u64>,
     /// The same without the entries of the excepted keys.
     pub(super) oldest_other_ms: Option<u64>,
-}
-
-impl QueueCount {
-    pub fn lag_ms(&self) -> u64 {
-        self.oldest_ms
-            .map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms))
-    }
 }
 
 /// By how much an entry may appear later than its time says: the duration of a write, and the offsets of the clocks.

@@ -15,7 +15,7 @@ use http::StatusCode;
 use tokio::time::timeout;
 use tracing::info;
 
-use super::state::ReplicationOrders;
+use super::state::{ReplicationOrders, ReplicationProgress};
 use super::target::{TargetKind, target_kind};
 use crate::access::Caller;
 use crate::backend::Backend;
@@ -27,6 +27,9 @@ use crate::remotes;
 
 /// How long a change of the rules waits for the target to say what it is.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
+/// An order to prune lapses after an hour, plus this multiple of the duration of the last pass.
+const PRUNE_WITHIN_PASSES: u64 = 3;
+const PRUNE_WITHIN_MS: u64 = 3_600_000;
 
 /// Stores a validated document, or removes the rules. The job then deletes their queue.
 pub async fn change_replication(
@@ -119,14 +122,23 @@ pub async fn order_pass(backend: &Backend, name: &str, prune_max: u64) -> Reques
     if rules.is_none_or(|rules| rules.is_paused()) {
         return Err(refusal());
     }
+    let id = bucket.settings.id;
+    let since_ms = ReplicationOrders::read(backend, id)
+        .await?
+        .ok_or_else(refusal)?
+        .since_ms;
+    let last = ReplicationProgress::read(backend, id, since_ms).await?.last_pass;
+    let pass_ms = last.map_or(0, |last| last.ended_ms.unwrap_or(0).saturating_sub(last.began_ms));
+    let prune_until_ms = unix_ms() + PRUNE_WITHIN_MS + PRUNE_WITHIN_PASSES * pass_ms;
     let raise = |old: Option<ReplicationOrders>| {
         old.map(|old| ReplicationOrders {
             order: old.order + 1,
             prune_max,
+            prune_until_ms,
             ..old
         })
     };
-    let orders = ReplicationOrders::change(backend, bucket.settings.id, raise).await?;
+    let orders = ReplicationOrders::change(backend, id, raise).await?;
     Ok(orders.ok_or_else(refusal)?.order)
 }
 

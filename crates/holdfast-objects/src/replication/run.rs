@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, RemoteAddress};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use metrics::{counter, describe_counter};
 use parking_lot::Mutex;
@@ -245,6 +246,7 @@ impl ReplicationRun {
         loop {
             let begun = Instant::now();
             let mut outcome = Ok(());
+            self.follow_address();
             let is_active = count.oldest_ms.is_some() || self.progress.lock().confirmed_ms < self.horizon_ms();
             if is_active || counted_at.is_none_or(|at| at.elapsed() >= IDLE_COUNT_EVERY) {
                 outcome = self.count().await.map(|new| count = new);
@@ -254,6 +256,21 @@ impl ReplicationRun {
             let saved = self.save().await;
             self.set_failure(FailedLoop::Count, outcome.and(saved).err().map(SendError::from));
             sleep(REPORT_EVERY.max(begun.elapsed() * PAUSE_FACTOR)).await;
+        }
+    }
+
+    /// A new address may lead to another store, which must prove its kind, and may lack what the former one has.
+    fn follow_address(&self) {
+        let name = [REMOTE_ADDRESSES, &self.sender.target.rules.remote].concat();
+        let registry = self.backend.client.registry();
+        let Some(Ok(RemoteAddress { url, .. })) = registry.setting(&name).map(|text| RemoteAddress::decode(text))
+        else {
+            return;
+        };
+        let former = std::mem::replace(&mut self.progress.lock().address, url.clone());
+        if former != url {
+            self.owe_pass(unix_ms() + RULES_SPREAD_MS);
+            self.is_connected.send_replace(false);
         }
     }
 
@@ -290,8 +307,8 @@ impl ReplicationRun {
             .problems
             .count
             .max(of_pass.map_or(0, |pass| pass.problems.count));
+        let lag_ms = progress.lag_ms(count);
         drop(progress);
-        let lag_ms = count.lag_ms();
         let trouble = match failure {
             Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why),
             _ if problems == 1 => Some("1 key cannot be sent".to_owned()),

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::PutValue;
+use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use serde::{Deserialize, Serialize};
 
+use super::queue::QueueCount;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::REPLICATION_BUCKET;
@@ -26,6 +28,8 @@ pub(crate) struct ReplicationOrders {
     pub(crate) order: u64,
     /// How many versions that pass may delete at the target.
     pub(crate) prune_max: u64,
+    /// It deletes nothing after this time, because the operator has agreed only to the surplus of that day.
+    pub(crate) prune_until_ms: u64,
 }
 
 impl ReplicationOrders {
@@ -64,12 +68,16 @@ pub struct ReplicationProgress {
     pub(crate) since_ms: u64,
     /// The digest of the rules that the job has last seen.
     pub(crate) rules: String,
+    /// The URL of the remote that the job has last seen.
+    pub(crate) address: String,
     /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
     pub(crate) floor_ms: u64,
     /// Like `floor_ms`, without the entries of the keys that `problems` names.
     pub(crate) confirmed_ms: u64,
     /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0: no pass is owed.
     pub(crate) unqueued_until_ms: u64,
+    /// The time of the oldest entry that the owed pass has replaced. It still counts for the lag.
+    pub(crate) replaced_since_ms: Option<u64>,
     /// Why the target gets nothing at the moment.
     pub failure: Option<String>,
     /// Queued keys that cannot be sent.
@@ -93,7 +101,7 @@ pub struct PassProgress {
     pub pruned: u64,
     pub(crate) prune_max: u64,
     /// A listing may have lacked writes, because too many members were silent (rule M11).
-    pub(crate) has_gaps: bool,
+    pub has_gaps: bool,
     /// The pass is done up to this key.
     pub(crate) after: String,
     /// The position in a replica's listing from which the later keys follow.
@@ -128,6 +136,12 @@ impl ReplicationProgress {
             PutValue::Deletion,
         )
         .await
+    }
+
+    /// The age of the oldest write that the target has not confirmed.
+    pub fn lag_ms(&self, queue: &QueueCount) -> u64 {
+        let oldest_ms = queue.oldest_ms.into_iter().chain(self.replaced_since_ms).min();
+        oldest_ms.map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms))
     }
 
     /// The keys that the queue or the passes could not send. A key may appear more than once.

@@ -55,13 +55,24 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
     };
     let id = bucket.settings.id;
     let orders = ReplicationOrders::read(backend, id).await?.unwrap_or_default();
-    let progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
-    let queue = ReplicationQueue { backend, bucket: id };
+    let (mut progress, mut queue) = (ReplicationProgress::default(), QueueCount::default());
+    let read = async {
+        progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        queue = ReplicationQueue { backend, bucket: id }
+            .count(progress.floor_ms, &[])
+            .await?;
+        BackendResult::Ok(())
+    };
+    // One unreadable queue must not hide the other buckets.
+    if let Err(error) = read.await {
+        progress.failure = Some(format!("its queue cannot be read: {error}"));
+        queue.has_more = true;
+    }
     Ok(Some(ReplicationReport {
         bucket: bucket.name.clone(),
         rules,
         keeps_versions: orders.keeps_versions,
-        queue: queue.count(progress.floor_ms, &[]).await?,
+        queue,
         progress,
     }))
 }

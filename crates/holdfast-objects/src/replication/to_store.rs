@@ -18,11 +18,11 @@ use holdfast_s3::portable::{PortableEncryption, PortableVersion, VersionFrame};
 use holdfast_s3::remote;
 use http::{Method, StatusCode};
 
-use super::key_state::{KeyReader, KeyState};
+use super::key_state::{KeyReader, KeyState, newer_at_target};
 use super::target::{ReplicationTarget, SendError, SendResult, TargetAnswer, TargetCall};
 use crate::imports::state::Amount;
 
-/// The metadata of a copy: our version id, a space, and a digest of our ETag, size and metadata.
+/// The metadata of a copy: our version id, its date, and a digest of our ETag, size and metadata, with spaces between.
 const VERSION_METADATA: &str = "x-amz-meta-holdfast-version";
 /// A part is held in memory, because its MD5 precedes it. Objects above 78 GiB need longer parts.
 const PART_BYTES: u64 = 8 << 20;
@@ -55,13 +55,25 @@ fn digest(version: &PortableVersion) -> String {
     blake3::hash(&described).to_hex()[..32].to_owned()
 }
 
+/// The date that a copy has at its origin.
+fn original_date_ms(held: &TargetAnswer) -> Option<u64> {
+    headers::value(&held.headers, VERSION_METADATA)?
+        .rsplit(' ')
+        .nth(1)?
+        .parse()
+        .ok()
+}
+
 fn tags_of(version: &PortableVersion) -> Tags {
     Tags::stored(object_headers::get(&version.headers, tags::STORED_HEADER))
 }
 
 fn put_headers(version: &PortableVersion) -> SendResult<Vec<(String, String)>> {
     let mut sent = metadata(version);
-    sent.push((VERSION_METADATA.into(), format!("{} {}", version.id, digest(version))));
+    sent.push((
+        VERSION_METADATA.into(),
+        format!("{} {} {}", version.id, version.date_ms, digest(version)),
+    ));
     let pair = |(name, value): (&String, &String)| format!("{}={}", encode_component(name), encode_component(value));
     let pairs = Vec::from_iter(tags_of(version).0.iter().map(pair));
     if !pairs.is_empty() {
@@ -108,6 +120,9 @@ impl StoreWrites<'_> {
                 let has_tags = held.headers.contains_key("x-amz-tagging-count");
                 self.update_tags(tags_of(&version), has_tags).await?;
                 Ok(Amount::default())
+            }
+            (Some(version), Some(held)) if state.is_of_pass && original_date_ms(&held) > Some(version.date_ms) => {
+                Err(newer_at_target())
             }
             (Some(version), _) => self.put(version).await,
         }

@@ -16,5 +16,6 @@ pub mod node;
 pub mod objects;
 mod policy_file;
 pub mod remotes;
+pub mod replication;
 pub mod secrets;
 pub mod versions;

@@ -27,6 +27,8 @@ pub async fn make(session: &Session, name: &str) -> Result<(), Failure> {
     let mb = MbArgs {
         uri: uri(name)?,
         mode: ModeArg::Available,
+        replica: false,
+        rest: RestUrlArgs::default(),
         s3: session.s3.clone(),
     };
     buckets::make(mb, session.is_json()).await

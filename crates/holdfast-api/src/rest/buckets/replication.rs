@@ -35,6 +35,7 @@ fn pass_json(pass: &PassProgress) -> ReplicationPass {
         failed: pass.problems.count,
         surplus: pass.surplus,
         pruned: pass.pruned,
+        has_gaps: pass.has_gaps,
     }
 }
 
@@ -46,7 +47,7 @@ fn bucket_json(report: ReplicationReport) -> ReplicatedBucket {
         target_bucket: report.rules.target_bucket.clone(),
         keeps_versions: report.keeps_versions,
         is_paused: report.rules.is_paused(),
-        lag_ms: report.queue.lag_ms(),
+        lag_ms: report.progress.lag_ms(&report.queue),
         writes_waiting: report.queue.waiting,
         has_more_waiting: report.queue.has_more,
         problems: Vec::from_iter(problems.into_iter().map(|(key, why)| ReplicationProblem { key, why })),

@@ -48,8 +48,13 @@ pub struct MbArgs {
     /// What the bucket promises. It cannot be changed later
     #[arg(long, value_enum, default_value_t = ModeArg::Available)]
     pub mode: ModeArg,
+    /// Make a replica: another cluster fills it, and clients only read it
+    #[arg(long, conflicts_with = "mode")]
+    pub replica: bool,
     #[command(flatten)]
     pub s3: S3Args,
+    #[command(flatten)]
+    pub rest: RestUrlArgs,
 }
 
 /// Delete a bucket
@@ -102,6 +107,7 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     // this request comes again with the next, whose response has a body that explains it.
     let existed = s3.head_bucket(name).await.is_ok();
     match mb.mode {
+        _ if mb.replica => drop(mb.rest.operator_client(&mb.s3)?.create_replica(name).await?),
         ModeArg::Available => s3.create_bucket(name).await?,
         ModeArg::Strict => s3.create_strict_bucket(name, existed).await?,
     }
@@ -109,7 +115,7 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     let text = if existed {
         format!("hf://{name} exists already")
     } else {
-        format!("created hf://{name}")
+        format!("created {}hf://{name}", if mb.replica { "the replica " } else { "" })
     };
     out.line(text, || json!({ "made": name, "existed": existed }))?;
     out.finish()

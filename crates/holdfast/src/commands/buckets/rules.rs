@@ -65,6 +65,8 @@ pub fn in_words(
         rules.extend(rules.is_empty().then(|| unset.to_owned()));
         lines.extend(rules.iter().map(|rule| format!("{topic:8} {}", escape_control(rule))));
     }
+    let rules = list(&all["replication"], "Rules").iter();
+    lines.extend(rules.map(|rule| format!("sent     {}", escape_control(&replication(&all["replication"], rule)))));
     lines.extend(has_unsigned_writes.map(unsigned_writes));
     lines.join("\n")
 }
@@ -148,6 +150,29 @@ fn encryption(rule: &Value) -> Vec<String> {
             None => "new objects, by the cluster's key".to_owned(),
         }),
     )
+}
+
+fn replication(configuration: &Value, rule: &Value) -> String {
+    let last_part = |arn: Option<&str>| {
+        arn.unwrap_or_default()
+            .rsplit(['/', ':'])
+            .next()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let arn = text(&rule["Destination"], "Bucket");
+    let remote = match last_part(text(configuration, "Role")) {
+        // MinIO's form names the remote before the bucket.
+        role if role.is_empty() => last_part(arn.and_then(|arn| Some(arn.rsplit_once(':')?.0))),
+        role => role,
+    };
+    let has_removals = rule["DeleteReplication"]["Status"] == "Enabled";
+    let removals = if has_removals {
+        ", with removals of versions"
+    } else {
+        ""
+    };
+    format!("to {remote}/{}{removals}{}", last_part(arn), scope(rule))
 }
 
 fn notification(rule: &Value) -> String {

@@ -1,5 +1,5 @@
-//! `bucket set`: short forms for what a bucket keeps: versions, locks, expiry, quota, encryption, tags and
-//! events. It also turns unsigned writes on and off.
+//! `bucket set`: short forms for what a bucket keeps: versions, locks, expiry, quota, encryption, tags,
+//! events and replication. It also turns unsigned writes on and off.
 //!
 //! **Invariant**: a short form changes only its own rule. The bucket's other rules stay.
 //!
@@ -18,6 +18,7 @@ use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::{DAY_MS, LIFECYCLE, keep_versions};
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use serde_json::{Value, json};
 
@@ -32,9 +33,9 @@ use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
 
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
-const KINDS: [&ConfigurationKind; 5] = [ENCRYPTION, NOTIFICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
+const KINDS: [&ConfigurationKind; 6] = [ENCRYPTION, NOTIFICATION, REPLICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
 
-/// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events and unsigned writes
+/// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events, replication and unsigned writes
 #[derive(Args, Debug)]
 pub struct BucketSetArgs {
     /// The bucket, as BUCKET or hf://BUCKET
@@ -54,7 +55,13 @@ pub struct BucketSetArgs {
     /// Send an event to this webhook for each new, deleted or expired object; or off
     #[arg(long, value_name = "WEBHOOK", value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned())))]
     notify: Option<OrOff<String>>,
-    /// --keep-versions, --expire, --abort-uploads and --notify are about the keys that begin with this text
+    /// Send all objects to this bucket of a remote, now and after each write; or off
+    #[arg(long, value_name = "REMOTE/BUCKET", value_parser = replication_target)]
+    replicate_to: Option<OrOff<(String, String)>>,
+    /// With --replicate-to: a version that is removed here for good is removed there, too
+    #[arg(long, requires = "replicate_to")]
+    replicate_removals: bool,
+    /// --keep-versions, --expire, --abort-uploads, --notify and --replicate-to are about the keys that begin with this text
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
     /// Refuse writes beyond this size, for example 2TB; or off. Copies are not counted
@@ -96,6 +103,15 @@ fn days(text: &str) -> Result<OrOff<u64>, String> {
     })
 }
 
+fn replication_target(text: &str) -> Result<OrOff<(String, String)>, String> {
+    or_off(text, |text| {
+        match text.trim_end_matches('/').split(['/', ':']).collect::<Vec<_>>()[..] {
+            [remote, bucket] if !remote.is_empty() => Ok((remote.to_owned(), bucket.to_owned())),
+            _ => Err("write REMOTE/BUCKET, with a name from `holdfast remote list`, or off".to_owned()),
+        }
+    })
+}
+
 fn tag(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("write KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
@@ -103,9 +119,13 @@ fn tag(text: &str) -> Result<(String, String), &'static str> {
 
 /// Runs `bucket set`.
 pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
-    if !args.prefix.is_empty() && !args.is_about(LIFECYCLE) && !args.is_about(NOTIFICATION) {
+    if !args.prefix.is_empty()
+        && ![LIFECYCLE, NOTIFICATION, REPLICATION]
+            .iter()
+            .any(|kind| args.is_about(kind))
+    {
         return Err(Failure::usage(
-            "--prefix limits only --keep-versions, --expire, --abort-uploads and --notify",
+            "--prefix limits only --keep-versions, --expire, --abort-uploads, --notify and --replicate-to",
             "leave it out: versioning, locks, a quota, encryption and tags are for the whole bucket",
         ));
     }
@@ -120,6 +140,8 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
                 denied.push(kind.name);
                 continue;
             }
+            // An earlier release has no replication.
+            Err(_) if kind.name == REPLICATION.name && !args.is_about(kind) => continue,
             answer => answer?,
         };
         let before = answer.configuration.as_ref().unwrap_or(&Value::Null);
@@ -262,6 +284,7 @@ impl BucketSetArgs {
         match kind.name {
             name if name == LIFECYCLE.name => self.expire.or(self.abort_uploads).or(self.keep_versions).is_some(),
             name if name == NOTIFICATION.name => self.notify.is_some(),
+            name if name == REPLICATION.name => self.replicate_to.is_some(),
             name if name == ENCRYPTION.name => self.encrypt.is_some(),
             name if name == QUOTA.name => self.quota.or(self.quota_objects).is_some(),
             _ => !self.tag.is_empty() || !self.untag.is_empty(),
@@ -274,6 +297,7 @@ impl BucketSetArgs {
         match kind.name {
             name if name == LIFECYCLE.name => self.change_lifecycle(&mut after),
             name if name == NOTIFICATION.name => self.change_events(&mut after),
+            name if name == REPLICATION.name => self.change_replication(&mut after),
             name if name == ENCRYPTION.name => self.change_encryption(&mut after),
             name if name == QUOTA.name => {
                 for (field, limit) in [("Bytes", self.quota), ("Objects", self.quota_objects)] {
@@ -325,6 +349,38 @@ impl BucketSetArgs {
             })
         });
         replace_rule(configuration, "QueueConfigurations", ("Id", &id), rule);
+    }
+
+    /// Without a prefix, `off` removes all rules, also those that S3 has set.
+    fn change_replication(&self, configuration: &mut Value) {
+        let Some(OrOff(target)) = &self.replicate_to else {
+            return;
+        };
+        let id = self.rule_id("replicate");
+        let Some((remote, bucket)) = target else {
+            replace_rule(configuration, "Rules", ("ID", &id), None);
+            if self.prefix.is_empty() || configuration["Rules"].is_null() {
+                *configuration = Value::Null;
+            }
+            return;
+        };
+        let destination = json!({ "Bucket": format!("arn:aws:s3:::{bucket}") });
+        let rule = json!({
+            "ID": id,
+            "Status": "Enabled",
+            // Of two rules whose prefixes overlap, the more specific one decides.
+            "Priority": self.prefix.len(),
+            "Filter": { "Prefix": self.prefix },
+            "Destination": destination,
+            "DeleteMarkerReplication": { "Status": "Enabled" },
+            "DeleteReplication": { "Status": if self.replicate_removals { "Enabled" } else { "Disabled" } },
+        });
+        replace_rule(configuration, "Rules", ("ID", &id), Some(rule));
+        // A bucket has one target, so its other rules follow.
+        for rule in configuration["Rules"].as_array_mut().into_iter().flatten() {
+            rule["Destination"] = destination.clone();
+        }
+        set(configuration, "Role", json!(remote));
     }
 
     fn change_encryption(&self, configuration: &mut Value) {

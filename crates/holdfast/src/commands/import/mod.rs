@@ -14,7 +14,7 @@ mod source;
 mod start;
 mod status;
 mod wait;
-mod wording;
+pub mod wording;
 
 use clap::{Args, Subcommand};
 

@@ -19,7 +19,7 @@ pub fn amount(count: u64, noun: &str) -> String {
 }
 
 /// An estimate is rough, so it gets one unit.
-fn rough_duration(seconds: u64) -> String {
+pub fn rough_duration(seconds: u64) -> String {
     match seconds {
         ..90 => format!("{seconds} s"),
         90..5_400 => format!("{} min", (seconds + 30) / 60),

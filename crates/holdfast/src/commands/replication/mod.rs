@@ -1,0 +1,71 @@
+//! `replication`: watches and steers the buckets that are sent to another store, and promotes replicas.
+//!
+//! `mb --replica` and `bucket set --replicate-to` set a replication up.
+
+mod passes;
+mod status;
+
+use clap::{Args, Subcommand};
+use holdfast_client::field;
+
+use crate::commands::arguments::bucket_name;
+use crate::commands::connection::RestArgs;
+use crate::failure::Failure;
+use crate::terminal::print::Printer;
+
+#[derive(Subcommand, Debug)]
+pub enum ReplicationCommand {
+    /// Show how far each replicated bucket is behind, and list the replicas
+    Status {
+        /// Only this bucket, as BUCKET or hf://BUCKET
+        #[arg(value_parser = bucket_name)]
+        bucket: Option<String>,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Compare a bucket with its target now, and wait until the target has all earlier writes
+    Sync(BucketArgs),
+    /// Delete at the target what is gone here. It counts first, and asks
+    Prune {
+        #[command(flatten)]
+        args: BucketArgs,
+        /// Only count; delete nothing
+        #[arg(long, short = 'n')]
+        dry_run: bool,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Let clients write to a replica. It refuses its origin from then on, for good
+    Promote(BucketArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct BucketArgs {
+    /// The bucket, as BUCKET or hf://BUCKET
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+/// Runs `replication …`.
+pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure> {
+    match command {
+        ReplicationCommand::Status { bucket, rest } => status::run(&rest.client()?, bucket.as_deref(), json).await,
+        ReplicationCommand::Sync(args) => passes::sync(&args.rest.client()?, &args.bucket, json).await,
+        ReplicationCommand::Prune { args, dry_run, yes } => {
+            passes::prune(&args.rest.client()?, &args.bucket, dry_run, yes, json).await
+        }
+        ReplicationCommand::Promote(args) => promote(&args, json).await,
+    }
+}
+
+async fn promote(args: &BucketArgs, json: bool) -> Result<(), Failure> {
+    let answer = args.rest.client()?.promote_replica(&args.bucket).await?;
+    let mut out = Printer::for_changes(json);
+    for replica in field!(answer.replicas).items() {
+        out.line(status::replica_line(&replica), || replica.json().clone())?;
+    }
+    out.finish()
+}

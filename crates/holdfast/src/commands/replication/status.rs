@@ -1,0 +1,103 @@
+//! `replication status`, and the words in which the other commands describe a replication.
+
+use holdfast_client::field;
+use holdfast_client::rest::RestClient;
+use holdfast_client::shell_quote::quote;
+use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
+use holdfast_node::clock::unix_ms;
+use serde_json::Value;
+
+use crate::commands::import::wording::{amount, grouped, rough_duration};
+use crate::failure::{Exit, Failure};
+use crate::terminal::print::{Printer, note};
+
+pub async fn run(rest: &RestClient, only: Option<&str>, json: bool) -> Result<(), Failure> {
+    let list = rest.replication().await?;
+    let is_wanted = |name: &str| only.is_none_or(|only| only == name);
+    let (mut out, mut is_empty) = (Printer::new(json), true);
+    for bucket in field!(list.buckets).items().filter(|it| is_wanted(&it.bucket)) {
+        is_empty = false;
+        out.line(headline(&bucket), || bucket.json().clone())?;
+        for line in details(&bucket).into_iter().filter(|_| !json) {
+            out.line(format_args!("  {line}"), || Value::Null)?;
+        }
+    }
+    for replica in field!(list.replicas).items().filter(|it| is_wanted(&it.bucket)) {
+        is_empty = false;
+        out.line(replica_line(&replica), || replica.json().clone())?;
+    }
+    match only {
+        Some(name) if is_empty => return Err(not_replicated(name)),
+        None if is_empty && !json => {
+            note("No bucket is replicated. `holdfast bucket set BUCKET --replicate-to REMOTE/BUCKET` starts.");
+        }
+        _ => {}
+    }
+    out.finish()
+}
+
+pub fn not_replicated(name: &str) -> Failure {
+    let advice = format!("start with `holdfast bucket set {name} --replicate-to REMOTE/BUCKET`");
+    Failure::new(format!("bucket {name} is not replicated"), advice).exit(Exit::NotFound)
+}
+
+pub fn target_of(bucket: &ReplicatedBucket) -> String {
+    format!("{}/{}", bucket.remote, bucket.target_bucket)
+}
+
+/// One line, such as `photos to offsite/photos: 4 s behind, 312 writes waiting`.
+pub fn headline(bucket: &ReplicatedBucket) -> String {
+    let behind = rough_duration(bucket.lag_ms.div_ceil(1_000));
+    let state = match bucket.writes_waiting {
+        _ if bucket.is_paused => "paused, because all its rules are disabled".to_owned(),
+        0 if bucket.lag_ms > 0 => format!("{behind} behind"),
+        0 if bucket.failure.is_some() => "failing".to_owned(),
+        0 if bucket.last_pass.is_none() => "sending what exists".to_owned(),
+        0 if bucket.problems.is_empty() => "up to date".to_owned(),
+        0 => "incomplete".to_owned(),
+        count => {
+            let more = if bucket.has_more_waiting { "more than " } else { "" };
+            format!("{behind} behind, {more}{} waiting", amount(count, "write"))
+        }
+    };
+    format!("{} to {}: {state}", bucket.bucket, target_of(bucket))
+}
+
+/// The lines below the headline.
+pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
+    let failure = bucket.failure.iter();
+    let mut lines = Vec::from_iter(failure.map(|why| format!("no progress, but it keeps retrying: {why}")));
+    lines.extend(bucket.pass.iter().map(|pass| {
+        let (compared, expected) = (grouped(pass.compared), amount(pass.expected, "version"));
+        format!(
+            "a pass has compared {compared} of about {expected}, and sent {}",
+            grouped(pass.sent)
+        )
+    }));
+    let problems = bucket.problems.iter();
+    lines.extend(problems.map(|problem| format!("{} is not sent: {}", quote(&problem.key), problem.why)));
+    if let Some(last) = &bucket.last_pass {
+        let left = last.surplus.saturating_sub(last.pruned);
+        lines.extend((left > 0).then(|| {
+            let (left, name) = (amount(left, "version"), &bucket.bucket);
+            format!("only at the target: {left}; see `holdfast replication prune {name}`")
+        }));
+        lines.extend((last.has_gaps).then(|| "the last pass may have missed writes, because nodes were down".into()));
+    }
+    lines.extend(
+        (bucket.keeps_versions == Some(false))
+            .then(|| "the target is not a Holdfast replica, so it gets only current objects".into()),
+    );
+    lines
+}
+
+pub fn replica_line(replica: &ReplicaBucket) -> String {
+    let ago = |at_ms| rough_duration(unix_ms().saturating_sub(at_ms) / 1_000);
+    let state = match (&replica.origin, replica.last_contact_ms) {
+        _ if replica.is_promoted => "promoted; it takes clients' writes, and refuses its former origin".to_owned(),
+        (None, _) => "a replica that no origin has reached yet".to_owned(),
+        (Some(origin), None) => format!("a replica of {origin}"),
+        (Some(origin), Some(at_ms)) => format!("a replica of {origin}, last contact {} ago", ago(at_ms)),
+    };
+    format!("{}: {state}", replica.bucket)
+}
