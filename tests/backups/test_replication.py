@@ -1,13 +1,18 @@
 """Replication between real clusters, and to a real MinIO (rules M12, M13). What arrives is judged by what boto3 reads."""
 
 import json
+import random
 import re
 import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 from fixtures import contents
+from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB, PART_BYTES_MIN, days_from_now, put, put_many, put_parts, tag_set
 from fixtures.faulty_proxy import Request, error, proxying
@@ -40,8 +45,9 @@ def is_sent(status):
 
 
 def assert_equal(origin, replica, *buckets):
-    wait_for(origin, is_sent)
+    status = wait_for(origin, is_sent)
     assert_holds(replica.s3(), {bucket: inventory(origin.s3(), bucket) for bucket in buckets})
+    return status
 
 
 def keys_of(s3, bucket):
@@ -62,7 +68,7 @@ def test_a_replica_gets_every_write_despite_an_outage_and_a_dead_node_until_it_i
     put(s3, "photos", "old", size=MIB, ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=days_from_now(1), ChecksumAlgorithm="CRC32")
     with proxying(replica.store()) as proxy:
         replicate(site, replica, "photos", url=proxy.url)
-        assert_equal(site, replica, "photos")
+        first_pass = assert_equal(site, replica, "photos")["last_pass"]
         assert refusal(replica.s3().put_object, Bucket="photos", Key="new")[0] == 409
 
         proxy.go_away()
@@ -74,8 +80,7 @@ def test_a_replica_gets_every_write_despite_an_outage_and_a_dead_node_until_it_i
         site.kill(*(node for node in site.living() if site.metrics(node)["holdfast_replications_running"]))
         assert len(site.dead) == 1
         proxy.recover()
-        assert_equal(site, replica, "photos")
-        assert site.rest("GET", "/v1/replication")["buckets"][0]["last_pass"]["sent"] == 2, "the queue has sent the rest"
+        assert assert_equal(site, replica, "photos")["last_pass"] == first_pass, "a pass has done the work of the queue"
 
         assert replica.result("replication", "promote", "photos")["is_promoted"]
         put(replica.s3(), "photos", "after")
@@ -117,6 +122,46 @@ def test_every_kind_of_bucket_arrives(site, new_site, is_filled_first):
 
 
 @soak
+def test_busy_buckets_converge_through_gateways_while_a_node_dies_at_each_site(site, new_site):
+    replica, buckets, written, has_ended = new_site(nodes=3), ["plain", "versioned"], [], threading.Event()
+    site.s3().create_bucket(Bucket="plain")
+    versioned_bucket(site, "versioned")
+
+    def write(s3):
+        while not has_ended.is_set():
+            name = {"Bucket": random.choice(buckets), "Key": f"key-{random.randrange(30)}"}
+            # A request that meets a dying node may fail, and may still have taken effect.
+            with suppress(ClientError):
+                if random.random() < 0.25:
+                    s3.delete_object(**name)
+                else:
+                    version = put(s3, *name.values(), size=random.choice([0, 100, 5000, 300_000]))
+                    if version and random.random() < 0.2:
+                        s3.delete_object(**name, VersionId=version)
+                written.append(name)
+
+    def await_writes():
+        count = len(written) + 300
+        until(lambda: len(written) >= count, 120)
+
+    with site.gateway() as ours, replica.gateway() as theirs, ThreadPoolExecutor() as pool:
+        replicate(site, replica, *buckets, url=theirs, flags=["--replicate-removals"])
+        wait_for(site, is_sent)
+        writers = [pool.submit(write, site.s3(ours)) for _ in range(4)]
+        try:
+            await_writes()
+            site.kill(max(site.living(), key=lambda node: site.metrics(node)["holdfast_replications_running"]))
+            replica.kill(0)
+            await_writes()
+        finally:
+            has_ended.set()
+        for writer in writers:
+            writer.result()
+        site.restart_nodes()
+        assert_equal(site, replica, *buckets)
+
+
+@soak
 @one_node
 def test_an_object_under_a_customers_key_stays_readable(site, new_site):
     replica, s3 = new_site(), versioned_bucket(site)
@@ -147,12 +192,14 @@ def test_concurrent_values_arrive_once(site, new_site):
     replica = new_site()
     site.rest("POST", "/v1/buckets", {"name": "photos", "conflict": "siblings"})
     replicate(site, replica, "photos")
+    with site.request("GET", "/v1/buckets/photos/objects/cat") as absent:
+        context = {"Holdfast-Context": absent.headers["Holdfast-Context"]}
     for body in (bytes(MIB), b"second", b"third"):
-        with site.request("PUT", "/v1/buckets/photos/objects/cat", body) as answer:
+        with site.request("PUT", "/v1/buckets/photos/objects/cat", body, **context) as answer:
             assert answer.status < 300
         assert_equal(site, replica, "photos")
-    passes = site.result("replication", "sync", "photos")["last_pass"]
-    assert (passes["compared"], passes["sent"]) == (3, 0)
+    last = site.result("replication", "sync", "photos")["last_pass"]
+    assert (last["compared"], last["sent"]) == (3, 0)
 
 
 @soak

@@ -191,7 +191,12 @@ impl ReplicaWrites<'_> {
         let mut keys = Vec::new();
         for (key, state) in states {
             let mut offers = KeyOffers::default();
+            let is_large_and_missing = |state: &KeyState| {
+                let mut missing = state.versions.iter().filter(|it| tick_of(it) >= state.missing_from);
+                missing.any(|version| version.size > BATCHED_BYTES_MAX)
+            };
             match state {
+                Ok(state) if is_large_and_missing(&state) => offers.failure = Some(SendError::Alone),
                 Ok(state) => offers = KeyOffers::new(key, state),
                 Err(error) => offers.failure = Some(error),
             }

@@ -19,3 +19,4 @@ pub mod remotes;
 pub mod replication;
 pub mod secrets;
 pub mod versions;
+mod wording;

@@ -1,13 +1,15 @@
 // Lists, creates and deletes buckets.
 
 import { get, send } from "../api.js";
-import { command, confirm, empty, h, put, table } from "../dom.js";
-import { bytes, count, when } from "../format.js";
+import { command, confirm, empty, h, put, state, table } from "../dom.js";
+import { ago, bytes, count, counted, span, when } from "../format.js";
 import { live, on } from "../live.js";
 import { problemSheet, say, sayProblem } from "../notice.js";
 import { defaultsSheet, hasAcls } from "../ownership.js";
 import { paths } from "../router.js";
 import { versioningTag } from "../versions.js";
+
+const REPLICATION_POLL_MS = 3000;
 
 export async function show(main, { query, session, signal }) {
   const list = h("div");
@@ -18,7 +20,7 @@ export async function show(main, { query, session, signal }) {
     h("button", { type: "button", class: "push main", on: { click: () => {
       form.hidden = !form.hidden;
       if (!form.hidden) form.querySelector("input").focus();
-    } } }, "New bucket")), form, asked, list, session.manages_keys && defaultsSheet());
+    } } }, "New bucket")), form, asked, list, session.manages_keys && live.view?.role !== "gateway" && replication(signal), session.manages_keys && defaultsSheet());
 
   async function load() {
     const { buckets } = await get("/v1/buckets", {}, signal);
@@ -62,6 +64,38 @@ export async function show(main, { query, session, signal }) {
     }
   }
   await load();
+}
+
+/** The replicated buckets with their lag, and the replicas. A cluster that has neither is asked only once. */
+function replication(signal) {
+  const place = h("div");
+  const sent = (one) => {
+    const trouble = one.failure ? [one.failure] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
+    const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`
+      : trouble.length ? "Not complete" : one.last_pass ? "Up to date" : "Sending what exists";
+    return [one.bucket, `to ${one.remote}/${one.target_bucket}`, [
+      one.is_paused ? state("away", "Paused") : state(trouble.length || one.lag_ms >= 60000 ? "watch" : "good", lag),
+      trouble.map((text) => h("div", { class: "dim break" }, text))]];
+  };
+  const received = (one) => [one.bucket, `from ${one.origin ?? "no origin yet"}`,
+    one.is_promoted ? "Promoted" : `Replica${one.last_contact_ms ? `, last contact ${ago(one.last_contact_ms)}` : ""}`];
+  async function poll() {
+    try {
+      if (!document.hidden) {
+        const { buckets, replicas } = await get("/v1/replication", {}, signal);
+        if (!buckets.length && !replicas.length) return put(place);
+        const sheet = h("section", { class: "sheet" }, h("h2", {}, "Replication"),
+          table("Replication", [["Bucket"], ["Direction"], ["State"]], [...buckets.map(sent), ...replicas.map(received)]));
+        if (sheet.textContent !== place.textContent) put(place, sheet);
+      }
+    } catch (problem) {
+      if (!place.firstChild) return;
+      put(place, problemSheet(problem));
+    }
+    if (!signal.aborted) setTimeout(poll, REPLICATION_POLL_MS);
+  }
+  poll();
+  return place;
 }
 
 /** A node stores at most one copy, so a small cluster has fewer than the bucket asks for. */

@@ -18,10 +18,9 @@ use crate::commands::import::named_keys::NamedKeys;
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::status::{SelectionArgs, selected, warn_if_unconfigured};
 use crate::commands::import::wait::{self, bucket_names};
-use crate::commands::import::wording::{
-    amount, conflict_lines, grouped, held_deletions, leave_out_flags, problem_lines,
-};
+use crate::commands::import::wording::{conflict_lines, held_deletions, leave_out_flags, problem_lines};
 use crate::commands::remotes::{self, RemoteStore};
+use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note, short_date};

@@ -14,7 +14,7 @@ mod source;
 mod start;
 mod status;
 mod wait;
-pub mod wording;
+mod wording;
 
 use clap::{Args, Subcommand};
 

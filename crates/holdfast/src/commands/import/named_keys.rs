@@ -7,7 +7,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::ImportKeys;
 use holdfast_node::text_file;
 
-use crate::commands::import::wording::amount;
+use crate::commands::wording::amount;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{escape_control, note};
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
 use crate::commands::import::plan::{BucketAction, BucketImport};
-use crate::commands::import::wording::grouped;
+use crate::commands::wording::grouped;
 use crate::failure::Failure;
 use crate::terminal::print::Printer;
 

@@ -4,29 +4,7 @@ use holdfast_client::shell_quote::quote;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
 
 use crate::byte_size::show_bytes;
-
-/// `1,204,311`.
-pub fn grouped(count: u64) -> String {
-    match count {
-        ..1_000 => count.to_string(),
-        _ => format!("{},{:03}", grouped(count / 1_000), count % 1_000),
-    }
-}
-
-/// `1 key`, `1,200 keys`.
-pub fn amount(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
-}
-
-/// An estimate is rough, so it gets one unit.
-pub fn rough_duration(seconds: u64) -> String {
-    match seconds {
-        ..90 => format!("{seconds} s"),
-        90..5_400 => format!("{} min", (seconds + 30) / 60),
-        5_400..172_800 => format!("{} h", (seconds + 1_800) / 3_600),
-        _ => format!("{} days", seconds.saturating_add(43_200) / 86_400),
-    }
-}
+use crate::commands::wording::{amount, grouped, rough_duration};
 
 /// Whether the import has ever been resumed, as far as its status shows.
 pub fn has_begun(import: &ImportStatus) -> bool {

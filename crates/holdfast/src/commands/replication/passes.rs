@@ -12,8 +12,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::byte_size::show_bytes;
-use crate::commands::import::wording::{amount, grouped};
 use crate::commands::replication::status::{details, headline, not_replicated, target_of};
+use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note};

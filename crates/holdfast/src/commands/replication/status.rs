@@ -7,7 +7,7 @@ use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
 use holdfast_node::clock::unix_ms;
 use serde_json::Value;
 
-use crate::commands::import::wording::{amount, grouped, rough_duration};
+use crate::commands::wording::{amount, grouped, rough_duration};
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, note};
 
