@@ -188,7 +188,10 @@ def test_versioning_and_locks_that_the_origin_gets_later_reach_the_replica(site,
 @soak
 @one_node
 def test_concurrent_values_arrive_once(site, new_site):
-    """A shown value that came with its body was stored before a hidden one that came without. That one never got in."""
+    """A shown value that came with its body was stored before a hidden one that came without. That one never got in.
+
+    And a third value made the hidden ones at the replica give way, until the next pass.
+    """
     replica = new_site()
     site.rest("POST", "/v1/buckets", {"name": "photos", "conflict": "siblings"})
     replicate(site, replica, "photos")

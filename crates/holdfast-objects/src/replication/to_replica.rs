@@ -127,7 +127,14 @@ impl KeyOffers {
     ) {
         let first_open = |offers: &[Offer]| offers.iter().position(|offer| !offer.is_answered);
         let (before, mut is_chain_broken) = (first_open(&self.offers), false);
+        let mut follows_held_sibling = false;
         for (offer, receipt) in self.offers[window].iter_mut().zip(receipts) {
+            if offer.version.is_hidden_sibling {
+                follows_held_sibling |= receipt == VersionReceipt::Present;
+            } else if std::mem::take(&mut follows_held_sibling) && receipt == VersionReceipt::Stored {
+                // The hidden siblings that the replica had may have given way to this version (rule M2).
+                self.failure = Some(SendError::Alone);
+            }
             let had_body = offer.body_from.take().is_some();
             // A version above a missing one is offered again, because it may have to move above that one.
             offer.is_answered = !is_chain_broken;
@@ -357,7 +364,7 @@ mod tests {
 
     #[test]
     fn a_chain_is_repeated_from_the_predecessor_of_a_missing_body() {
-        let mut key = offers(&[false, false, true, false, false]);
+        let mut key = offers(&[false, true, false, false, false]);
         answer(
             &mut key,
             vec![Present, Present, Present, NeedsBody { parts_held: 2 }, Stored],
@@ -366,6 +373,15 @@ mod tests {
         answer(&mut key, vec![Present, Present, Stored, Present]);
         assert_eq!(key.window(), None);
         assert_eq!(key.outcome().unwrap().versions, 2);
+    }
+
+    #[test]
+    fn a_key_is_offered_again_if_its_hidden_siblings_may_have_given_way() {
+        for (hidden, is_repeated) in [(Present, true), (Stored, false)] {
+            let mut key = offers(&[true, false]);
+            answer(&mut key, vec![hidden, Stored]);
+            assert_eq!(key.outcome() == Err(SendError::Alone), is_repeated);
+        }
     }
 
     #[test]
