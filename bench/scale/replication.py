@@ -28,7 +28,8 @@ def replication(options: Options) -> Iterator[Figure]:
         yield from cpu(options, origin, replica)
         for clients in (1, TRANSFERS):
             yield from lag(options, origin, clients)
-        require_objects(options, replica, BUCKET, commands.result(origin, [options.binary, "bucket", "info", f"hf://{BUCKET}"])["objects"])
+        # The puts that the end of the load has cut off are queued late, because their outcome was unknown.
+        until(lambda: object_count(replica) == object_count(origin), every_s=SAMPLE_EVERY_S)
     yield from memory(options)
 
 
@@ -43,6 +44,10 @@ def replica_of(options: Options, origin: Cluster) -> Iterator[Cluster]:
 
 def start(options: Options, origin: Cluster) -> None:
     run(origin, [options.binary, "bucket", "set", BUCKET, "--replicate-to", f"offsite/{BUCKET}"])
+
+
+def object_count(cluster: Cluster) -> int:
+    return int(cluster.get(f"/v1/buckets/{BUCKET}")["objects"])
 
 
 def status(origin: Cluster) -> Any:

@@ -68,7 +68,7 @@ export async function show(main, { query, session, signal }) {
 
 /** The replicated buckets with their lag, and the replicas. A cluster that has neither is asked only once. */
 function replication(signal) {
-  const place = h("div");
+  const place = h("div", { class: "apart" });
   const sent = (one) => {
     const trouble = one.failure ? [one.failure] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
     const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`
