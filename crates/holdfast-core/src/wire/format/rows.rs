@@ -133,8 +133,9 @@ pub fn decode_entry(bytes: impl AsRef<[u8]>) -> Result<RegistryEntry, DecodeErro
 pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError> {
     let mut reader = Decoder::over_slice(bytes.as_ref());
     read_version(&mut reader, "registry entry")?;
-    let entry = match reader.u8()? {
-        kind @ (0 | 2 | 5 | 7 | 8) => RegistryEntry::Bucket(read_bucket_entry(&mut reader, kind)?),
+    let kind = reader.u8()?;
+    let entry = match kind {
+        0 | 2 | 5 | 7 | 8 => RegistryEntry::Bucket(read_bucket_entry(&mut reader, kind)?),
         1 => RegistryEntry::Key(read_access_key(&mut reader)?),
         3 => {
             let key = read_access_key(&mut reader)?;
@@ -172,6 +173,9 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
             });
         }
     };
+    if matches!(&entry, RegistryEntry::Key(key) if key.needs_versions_level() != (kind == 9)) {
+        return Err(DecodeError::NotCanonical { what: "access key" });
+    }
     let extensions = reader.bytes("extensions", EXTENSIONS_BYTES_MAX)?;
     reader.finish()?;
     Ok(EntryRow { entry, extensions })
