@@ -74,7 +74,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::SilentStandInIgnored, 19),
     (Planted::ReadTimeIgnored, 2),
     (Planted::AbsentDeletionUnwritten, 4),
-    (Planted::EntryDroppedUnread, 0),
+    (Planted::EntryDroppedUnread, 57),
     (Planted::SurplusDeleted, 0),
 ];
 

@@ -165,7 +165,7 @@ fn put_in_parts(server: &Server, path: &str, encrypted: fn(Call) -> Call, with_k
 
 /// The answer to a read, without the headers that differ between requests.
 fn answer(read: Call, server: &Server) -> (Vec<(String, String)>, blake3::Hash) {
-    let mut reply = ok(read.header("x-amz-checksum-mode", "ENABLED"), server);
+    let mut reply = ok(read, server);
     let differs = |name: &str| name == "date" || name.ends_with("request-id") || name == "x-amz-id-2";
     reply
         .headers
@@ -196,17 +196,18 @@ fn bodies_of_every_kind_are_read_alike_after_a_restore() {
 fn restore_bodies(encrypted: Encrypt, with_key: Encrypt) {
     let source = &cluster(Versioning::Off, ImportState::Never);
     let target = &cluster(Versioning::Off, ImportState::Restoring);
+    let get = |path: &str| call("GET", path).header("x-amz-checksum-mode", "ENABLED");
     let mut reads = Vec::new();
     for length in [0, 9, 300_000] {
         let (path, body) = (format!("/things/{length}"), bytes(length));
         let put = call("PUT", &path).header("x-amz-meta-colour", "grün");
         let put = put.header("x-amz-checksum-crc32", &Algorithm::Crc32.of(&body).value);
         ok(encrypted(put.body(body)), source);
-        reads.push(call("GET", &path));
+        reads.push(get(&path));
     }
     put_in_parts(source, "/things/parts", encrypted, with_key);
-    let parts = || call("GET", "/things/parts");
-    let attributes = parts().query("attributes", "");
+    let parts = || get("/things/parts");
+    let attributes = call("GET", "/things/parts").query("attributes", "");
     reads.extend([
         parts(),
         parts().query("partNumber", "2"),
