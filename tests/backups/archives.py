@@ -105,8 +105,8 @@ def photos(site, keys=("a", "b", "c"), size=300):
     return s3
 
 
-def next_second():
-    """Waits for the next whole second, and returns it as `--at` takes it."""
-    second = int(time.time()) + 1
-    until(lambda: time.time() > second)
+def end_second():
+    """Ends the present second, and returns it as commands take a time. Such a time includes its whole second."""
+    second = int(time.time())
+    until(lambda: time.time() >= second + 1)
     return datetime.fromtimestamp(second, UTC).strftime("%Y-%m-%d %H:%M:%S")

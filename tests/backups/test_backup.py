@@ -11,7 +11,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from archives import bucket_names, cut, damaged, flip_a_bit, inventories, next_second, photos
+from archives import bucket_names, cut, damaged, end_second, flip_a_bit, inventories, photos
 from fixtures import contents
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds, refusal
@@ -294,9 +294,9 @@ def test_a_backup_is_whole_without_one_node_and_says_so_without_two(site, archiv
 def test_one_bucket_is_restored_as_it_was_at_a_time_beside_the_original(site, archive):
     s3 = photos(site)
     contents.versioned(s3)
-    too_early = next_second()
+    too_early = end_second()
     archive.create()
-    earlier, between = inventories(s3, "photos", "versioned"), next_second()
+    earlier, between = inventories(s3, "photos", "versioned"), end_second()
     put_many(s3, "photos", ["a", "new"])
     s3.delete_object(Bucket="photos", Key="b")
     archive.create("--bucket", "photos")

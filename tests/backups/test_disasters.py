@@ -7,7 +7,7 @@ from pathlib import Path
 
 import manual
 import pytest
-from archives import bucket_names, cut, flip_a_bit, inventories, next_second, photos
+from archives import bucket_names, cut, end_second, flip_a_bit, inventories, photos
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import HEADERS, put, put_many, set_versioning
@@ -69,7 +69,7 @@ def test_every_section_is_tried_here():
 def test_objects_were_deleted_or_overwritten(site, archive, is_versioned):
     s3 = album(site, is_versioned)
     archive.create()
-    expected, before = current(s3), next_second()
+    expected, before = current(s3), end_second()
     ruin(s3)
     put_many(s3, "photos", ["2025/old", "2026/new"])
     archive.create()
@@ -83,7 +83,7 @@ def test_objects_were_deleted_or_overwritten(site, archive, is_versioned):
 def test_a_lifecycle_rule_was_wrong(site, archive):
     s3 = album(site)
     archive.create()
-    expected, before = current(s3), next_second()
+    expected, before = current(s3), end_second()
     site.holdfast("bucket", "set", "photos", "--expire", "1d", "--yes")
     until(lambda: not s3.list_objects_v2(Bucket="photos")["KeyCount"], 120)
     [remove] = BLOCKS["A lifecycle rule was wrong"]
@@ -97,7 +97,7 @@ def test_a_bucket_was_deleted(site, archive, receiver):
     ruin(s3)
     with_rules(site, receiver)
     archive.create()
-    expected, before = inventories(s3, "photos"), next_second()
+    expected, before = inventories(s3, "photos"), end_second()
     site.holdfast("rb", "--all-versions", "--yes", "hf://photos")
     archive.create()
     [restore] = BLOCKS["A bucket was deleted"]
@@ -243,7 +243,7 @@ def test_a_damaged_archive_gives_back_all_that_is_intact(site, archive, new_site
 def test_credentials_were_stolen(site):
     s3, key = album(site, is_versioned=True), site.result("key", "create", "stolen", "--rights", "read,write")
     thief = site.store().s3(key["access_key_id"], key["secret_access_key"])
-    expected, before = current(s3), next_second()
+    expected, before = current(s3), end_second()
     ruin(thief)
     put(thief, "photos", "ransom note")
     [lock_out] = BLOCKS["Credentials were stolen"]
