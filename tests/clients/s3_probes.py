@@ -234,7 +234,7 @@ for _name, _value in CUSTOMER_KEY.items():
 for _name, _value in _source_key.items():
     _others = {name: value for name, value in _source_key.items() if name != _name}
     PROBES[_name] = [Probe(_value, r"\A200", _others | {"x-amz-copy-source": "model/source-locked"})]
-for _name in ("ObjectTagging", *(f"Bucket{kind}" for kind in ("Tagging", "LifecycleConfiguration", "Encryption", "NotificationConfiguration", "Logging", "RequestPayment"))):
+for _name in ("ObjectTagging", *(f"Bucket{kind}" for kind in ("Tagging", "LifecycleConfiguration", "Encryption", "NotificationConfiguration", "Logging", "RequestPayment", "Replication"))):
     PROBES[f"Put{_name} x-amz-checksum-algorithm"] = PROBES["x-amz-sdk-checksum-algorithm"]
 # test_versions.py shows more of what these do.
 for _name in ("PutBucketVersioning", "PutObjectLockConfiguration", "PutObjectRetention", "PutObjectLegalHold"):

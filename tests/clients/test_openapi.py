@@ -27,7 +27,7 @@ expected-statuses = [{usual}]
 # What a schema cannot say of a request is refused with 400: that r and w are at most n, that names with two dots in a row
 # or like an address are no names of buckets.
 [[operations]]
-include-operation-id = ["create_bucket", "create_named_bucket"]
+include-operation-id = ["create_bucket", "create_named_bucket", "create_replica"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
@@ -71,6 +71,12 @@ include-operation-id = [
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400", "412"]
 
+# Nor that settings and positions are those that a backup has read.
+[[operations]]
+include-operation-id = ["export_versions", "report_backup", "restore_access", "start_restore"]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400"]
+
 # Conditions may fail, and ranges lie beyond the end: that is what they are for. A bucket without versions refuses their ids.
 [[operations]]
 include-operation-id = ["read_object", "look_at_object"]
@@ -89,6 +95,8 @@ EXCLUDED += ["--exclude-operation-id", "set_remote"]
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.
 EXCLUDED += ["--exclude-path", "/v1/layout/apply"]
+# Schemathesis cannot make a stream of versions.
+EXCLUDED += ["--exclude-operation-id", "export_bodies", "--exclude-operation-id", "restore_versions"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 
 

@@ -144,7 +144,7 @@ ok("set_remote", {".url": harness.S3_ENDPOINTS[0], ".access_key_id": harness.ACC
 def _(op: str, name: str) -> None:
     bucket = fresh()
     response = call(op, needs(op), bucket=bucket)
-    assert response.status_code == {"create_bucket": 201, "start_import": 502, "start_restore": 200}.get(op, 404)
+    assert response.status_code == {"create_bucket": 201, "start_import": 502, "start_restore": 200, "create_replica": 200}.get(op, 404)
     assert op in ("look_at_object", "start_import") or bucket in response.text
 
 
@@ -167,6 +167,17 @@ def _(op: str, name: str) -> None:
 @probe("create_bucket", "name .name")
 def _(op: str, name: str) -> None:
     assert [call(op, {name: bucket}).status_code for bucket in ("probed", "another")] == [200, 400]
+
+
+@probe("create_replica", ".n .r .w .conflict .sloppy .mode .name")
+def _(op: str, name: str) -> None:
+    bucket, field = fresh(), name.lstrip(".")
+    value = {"conflict": "siblings", "sloppy": False, "mode": "strict", "name": "another"}.get(field, 1)
+    if field in ("mode", "name"):
+        assert call(op, {name: value}, bucket=bucket).status_code == 400
+    else:
+        ok(op, {name: value}, bucket=bucket)
+        assert ok("bucket_info", bucket=bucket)[field] == value
 
 
 @probe("create_named_bucket create_key", ".name")
