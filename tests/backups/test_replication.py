@@ -286,6 +286,24 @@ def test_removed_versions_stay_until_a_prune_that_asks(site, new_site):
 
 
 @soak
+@one_node
+def test_the_origin_cannot_lift_a_retention_at_the_replica(site, new_site):
+    replica, s3 = new_site(), site.s3()
+    s3.create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": days_from_now(2), "ChecksumAlgorithm": "CRC32"}
+    removed, _ = (put(s3, "photos", key, **lock) for key in ("removed", "shortened"))
+    replicate(site, replica, "photos")
+    wait_for(site, is_sent)
+    before, bypass = inventory(s3, "photos"), {"Bucket": "photos", "BypassGovernanceRetention": True}
+    s3.delete_object(**bypass, Key="removed", VersionId=removed)
+    s3.put_object_retention(**bypass, Key="shortened", Retention={"Mode": "GOVERNANCE", "RetainUntilDate": days_from_now(1)})
+    assert site.holdfast("replication", "prune", "photos", "--yes", check=False).returncode == PARTLY
+    problems = site.result("replication", "status", "photos")["problems"]
+    assert [problem["key"] for problem in problems] == ["removed", "shortened"]
+    assert_holds(replica.s3(), {"photos": before})
+
+
+@soak
 @pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=4"])
 def test_a_long_outage_shows_as_lag_until_the_pass_that_replaces_its_queue_has_ended(site, new_site):
     replica, s3 = new_site(), site.s3()
