@@ -9,6 +9,8 @@ use crate::commands::access::key::{self, KeyCommand};
 use crate::commands::access::oidc::{self, OidcCommand};
 use crate::commands::access::role::{self, RoleCommand};
 use crate::commands::access::user::{self, UserCommand};
+use crate::commands::backup::restore::{self, RestoreArgs};
+use crate::commands::backup::{self, BackupCommand};
 use crate::commands::buckets::webhook::{self, WebhookCommand};
 use crate::commands::buckets::{self, BucketCommand, MbArgs, RbArgs};
 use crate::commands::cluster::locate::{self, LocateArgs};
@@ -96,6 +98,10 @@ pub enum CliCommand {
     Rewind(RewindArgs),
     Lock(LockArgs),
     Import(Box<ImportArgs>),
+    /// Back up the cluster to a directory or any S3 store; list, check and forget backups
+    #[command(subcommand)]
+    Backup(BackupCommand),
+    Restore(Box<RestoreArgs>),
     /// Watch the buckets that are sent to another store, and promote replicas
     #[command(subcommand)]
     Replication(ReplicationCommand),
@@ -174,6 +180,8 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Rewind(args) => rewind::run(args, json).await,
         CliCommand::Lock(args) => lock::run(args, json).await,
         CliCommand::Import(args) => import::run(*args, json).await,
+        CliCommand::Backup(command) => backup::run(command, json).await,
+        CliCommand::Restore(args) => restore::run(*args, json).await,
         CliCommand::Replication(command) => replication::run(command, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secrets::run(command, json).await,

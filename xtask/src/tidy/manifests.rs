@@ -37,6 +37,7 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-store", &["core"], ANY),
     Crate::new("holdfast-node", &["core", "s3", "store"], NO_HTTP),
     Crate::new("holdfast-client", &["core", "digest", "s3"], ANY),
+    Crate::new("holdfast-backup", &["s3", "client"], ANY),
     Crate::new(
         "holdfast-objects",
         &["core", "digest", "s3", "store", "node"],
@@ -49,7 +50,9 @@ const CRATES: &[Crate] = &[
     ),
     Crate::new(
         "holdfast",
-        &["core", "digest", "s3", "store", "node", "client", "objects", "api"],
+        &[
+            "core", "digest", "s3", "store", "node", "client", "backup", "objects", "api",
+        ],
         ANY,
     ),
     Crate::new("holdfast-sim", &["core", "store"], NO_RUNTIME),

@@ -9,6 +9,7 @@ mod events;
 mod lenient;
 mod problem;
 mod routes;
+mod version_stream;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use holdfast_s3::signature::SECURITY_TOKEN;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
 use reqwest::header::HeaderMap;
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -35,6 +36,7 @@ pub use answer::{AnswerField, RestAnswer};
 pub use events::EventReader;
 pub use problem::read_problem;
 pub use routes::versions::KeySelection;
+pub use version_stream::VersionStream;
 
 const JSON: &str = "application/json";
 
@@ -170,6 +172,27 @@ impl RestClient {
                 self.send_with_token(call, token).await?
             }
         };
+        self.check_status(call, response).await
+    }
+
+    /// Sends a call whose body is too long to hash first. It can be sent only once, so it goes to the first endpoint.
+    async fn send_stream(&self, call: &Call<'_>, body: Body) -> Result<Response, Error> {
+        let endpoint = self.endpoints.first().ok_or_else(no_endpoint)?;
+        let request = self.request(endpoint, call).body(body);
+        let request = match &self.authentication {
+            Authentication::AccessKey(credentials) => request.headers(signed_headers(call, endpoint, credentials)?),
+            Authentication::AdminToken(token) => {
+                let credentials = Credentials::new(admin_key_id(token), token);
+                request.headers(signed_headers(call, endpoint, &credentials)?)
+            }
+            Authentication::BearerToken(token) => request.bearer_auth(token),
+        };
+        let sent = request.send().await.map_err(ConnectError::from);
+        let response = sent.map_err(|error| error.failure(std::slice::from_ref(endpoint), true))?;
+        self.check_status(call, response).await
+    }
+
+    async fn check_status(&self, call: &Call<'_>, response: Response) -> Result<Response, Error> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);

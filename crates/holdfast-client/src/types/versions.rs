@@ -103,6 +103,7 @@ pub struct VersioningUpdate {
     pub remove_default_retention: bool,
     /// Remove a version so many days after it was replaced or deleted. 0: never
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(format = Int64, maximum = 4294967295u32))]
     pub keep_versions_days: Option<u32>,
     /// Must be true for a default retention in the mode `compliance`
     #[serde(default)]

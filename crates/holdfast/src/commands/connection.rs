@@ -237,7 +237,11 @@ impl RestArgs {
 
     /// For requests that take as long as a copy of an object.
     pub fn client_without_timeout(&self) -> Result<RestClient, Failure> {
-        let endpoints = with_trust(self.endpoints()?, self.ca_bundle.as_deref())?;
+        self.client_without_timeout_at(self.endpoints()?)
+    }
+
+    pub fn client_without_timeout_at(&self, urls: Vec<Url>) -> Result<RestClient, Failure> {
+        let endpoints = with_trust(urls, self.ca_bundle.as_deref())?;
         Ok(RestClient::without_timeout(&endpoints, self.authentication()?)?.on_warning(note_once))
     }
 

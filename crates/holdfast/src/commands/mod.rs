@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod arguments;
+pub mod backup;
 pub mod buckets;
 pub mod cluster;
 pub mod connection;

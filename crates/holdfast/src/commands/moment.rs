@@ -19,6 +19,10 @@ const FORMS: &str = "write for example \"2 hours ago\", 90m, yesterday, \"2026-0
 pub struct Moment(u64);
 
 impl Moment {
+    pub const fn unix_ms(self) -> u64 {
+        self.0
+    }
+
     pub fn rfc_3339(self) -> String {
         iso_date(self.0)
     }

@@ -1,9 +1,14 @@
-//! The routes for the settings of backups and restores. Each request is safe to repeat.
+//! The routes of backups and restores. Each request is safe to repeat.
 
-use reqwest::Method;
+use std::convert::Infallible;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::{Stream, StreamExt};
+use holdfast_s3::portable::{CONTENT_TYPE, PortableVersion, StreamEnd, VersionAddress, VersionFrame, VersionReceipt};
+use reqwest::{Body, Method};
 
 use crate::error::Error;
-use crate::rest::{Call, RestAnswer, RestClient};
+use crate::rest::{Call, RestAnswer, RestClient, VersionStream};
 use crate::types::backups::{
     BackupReport, BackupSettings, BackupStatus, FinishRestore, RestoreAccess, RestoredAccess, RestoredBucket,
     StartRestore,
@@ -13,6 +18,47 @@ impl RestClient {
     /// All that a backup keeps besides objects, with secrets.
     pub async fn backup_settings(&self) -> Result<RestAnswer<BackupSettings>, Error> {
         self.ask(Call::new(Method::GET, &["backup", "settings"])).await
+    }
+
+    /// A page of versions. `after` is empty, or the `next` of the previous page's end.
+    pub async fn export_versions(&self, bucket: &str, after: &str) -> Result<(Vec<PortableVersion>, StreamEnd), Error> {
+        let (path, query) = (["backup", "buckets", bucket, "versions"], [("after", after)]);
+        let response = self.send(&Call::new(Method::GET, &path).query(&query)).await?;
+        let version = |frame| match frame {
+            VersionFrame::Version(version) => Some(*version),
+            _ => None,
+        };
+        VersionStream::new(response).read_all(version).await
+    }
+
+    /// The bodies of up to 1,000 versions, in order.
+    pub async fn export_bodies(&self, bucket: &str, wanted: Vec<VersionAddress>) -> Result<VersionStream, Error> {
+        let (path, mut body) = (["backup", "buckets", bucket, "bodies"], BytesMut::new());
+        for frame in wanted.into_iter().map(VersionFrame::Wanted) {
+            frame.append_to(&mut body);
+        }
+        VersionFrame::End(StreamEnd::default()).append_to(&mut body);
+        let call = Call::new(Method::POST, &path).body(CONTENT_TYPE, body.into());
+        self.send(&call.repeatable()).await.map(VersionStream::new)
+    }
+
+    /// Sends encoded frames to the first endpoint. The client needs [`RestClient::without_timeout`].
+    pub async fn restore_versions(
+        &self,
+        bucket: &str,
+        frames: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<Vec<VersionReceipt>, Error> {
+        let path = ["restore", "buckets", bucket, "versions"];
+        let call = Call {
+            header: Some(("content-type", CONTENT_TYPE)),
+            ..Call::new(Method::POST, &path)
+        };
+        let response = (self.send_stream(&call, Body::wrap_stream(frames.map(Ok::<_, Infallible>)))).await?;
+        let receipt = |frame| match frame {
+            VersionFrame::Receipt(receipt) => Some(receipt),
+            _ => None,
+        };
+        Ok(VersionStream::new(response).read_all(receipt).await?.0)
     }
 
     pub async fn last_backup(&self) -> Result<RestAnswer<BackupStatus>, Error> {

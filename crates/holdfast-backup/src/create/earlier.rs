@@ -1,0 +1,147 @@
+//! Finds the bodies that the archive has already: those of the last backup, and those in the notes of a killed one.
+//!
+//! Lists are sorted like the cluster's listing, so only those whose keys overlap the present page are read.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::Error;
+use holdfast_s3::portable::PortableVersion;
+
+use crate::archive::{BackupArchive, FILES_AT_ONCE};
+use crate::error::split_damage;
+use crate::format::{BackupSummary, ListAddress, NOTES, SavedPart, SavedVersion, VersionList};
+use crate::packs::{SEALED_BLOCK_BYTES, blocks_of, stored_packs};
+
+pub(super) struct EarlierBodies<'a> {
+    archive: &'a BackupArchive,
+    /// Oldest first.
+    backups: Vec<BackupSummary>,
+    /// By bucket.
+    notes: HashMap<String, Vec<ListAddress>>,
+    /// The lengths of the packs that are not known to be damaged.
+    packs: HashMap<String, u64>,
+}
+
+impl<'a> EarlierBodies<'a> {
+    pub(super) async fn load(archive: &'a BackupArchive) -> Result<Self, Error> {
+        let mut packs = stored_packs(archive).await?;
+        for id in archive.damaged_packs().await? {
+            packs.remove(&id);
+        }
+        let read = async |file: String| Ok::<_, Error>((split_damage(archive.read::<VersionList>(&file).await)?, file));
+        let mut files = stream::iter(archive.files(NOTES).await?)
+            .map(read)
+            .buffered(FILES_AT_ONCE);
+        let mut notes = HashMap::<_, Vec<_>>::new();
+        while let Some((note, file)) = files.try_next().await? {
+            if let Ok(note) = note {
+                notes.entry(note.bucket.clone()).or_default().extend(note.address(file));
+            }
+        }
+        Ok(Self {
+            archive,
+            backups: archive.catalog().await?.backups,
+            notes,
+            packs,
+        })
+    }
+
+    pub(super) fn last_backup(&self) -> Option<&BackupSummary> {
+        self.backups.last()
+    }
+
+    pub(super) fn of_bucket(&self, name: &str) -> BucketBodies<'_> {
+        let having = || self.backups.iter().rev().filter(|backup| backup.bucket(name).is_some());
+        // The last whole backup has what a later one lacks because of a gap.
+        let last = having().next().filter(|backup| !backup.is_whole());
+        let backups = last.into_iter().chain(having().find(|backup| backup.is_whole()));
+        let saved = backups
+            .filter_map(|backup| backup.bucket(name))
+            .flat_map(|bucket| &bucket.lists);
+        let mut ahead = Vec::from_iter(saved.chain(self.notes.get(name).into_iter().flatten()));
+        ahead.sort_by_key(|list| &list.first_key);
+        BucketBodies {
+            earlier: self,
+            ahead: ahead.into(),
+            begun: Vec::new(),
+            loaded: None,
+        }
+    }
+
+    /// Deletes the notes that this backup has made superfluous.
+    pub(super) async fn delete_notes(&self, summary: &BackupSummary) -> Result<(), Error> {
+        let of_others =
+            (self.notes.iter()).filter(|(bucket, _)| summary.is_partial && summary.bucket(bucket).is_none());
+        let kept = HashSet::<&String>::from_iter(of_others.flat_map(|(_, notes)| notes).map(|it| &it.file));
+        let files = self.archive.files(NOTES).await?;
+        let deletions = files.iter().filter(|file| !kept.contains(file));
+        let deletions = stream::iter(deletions).map(|file| self.archive.store.delete(file));
+        deletions.buffer_unordered(FILES_AT_ONCE).try_collect().await
+    }
+
+    fn has_packs_of(&self, saved: &SavedVersion) -> bool {
+        saved.extents().all(|extent| {
+            let needed_bytes = blocks_of(&extent.range()).end * SEALED_BLOCK_BYTES;
+            self.packs
+                .get(&extent.pack)
+                .is_some_and(|length| *length >= needed_bytes)
+        })
+    }
+}
+
+/// Walks the earlier lists of one bucket, in step with its listing.
+pub(super) struct BucketBodies<'a> {
+    earlier: &'a EarlierBodies<'a>,
+    /// The lists that begin after the last page, by their first keys.
+    ahead: VecDeque<&'a ListAddress>,
+    begun: Vec<&'a ListAddress>,
+    /// The next page usually begins in the list that was read last.
+    loaded: Option<(&'a ListAddress, Vec<SavedVersion>)>,
+}
+
+impl BucketBodies<'_> {
+    /// The stored parts of each version that needs no reading. Pages must come in the order of their keys.
+    pub(super) async fn find(&mut self, page: &[PortableVersion]) -> Result<Vec<Option<Vec<SavedPart>>>, Error> {
+        let mut found = Vec::from_iter(page.iter().map(|version| version.is_marker.then(Vec::new)));
+        let (Some(first), Some(last)) = (page.first(), page.last()) else {
+            return Ok(found);
+        };
+        while let Some(list) = self.ahead.pop_front_if(|list| list.first_key <= last.key) {
+            self.begun.push(list);
+        }
+        self.begun.retain(|list| list.last_key >= first.key);
+        // For a key with very many versions, starting at the last list avoids reading all its lists for every page.
+        let resumed = (self.loaded.as_ref()).and_then(|(loaded, _)| self.begun.iter().position(|list| list == loaded));
+        self.begun.rotate_left(resumed.unwrap_or_default());
+        let bodies = page.iter().enumerate().filter(|(_, version)| !version.is_marker);
+        let mut wanted: HashMap<_, _> = bodies.map(|(index, version)| (identity(version), index)).collect();
+        for &address in &self.begun {
+            if wanted.is_empty() {
+                break;
+            }
+            let versions = match self.loaded.take() {
+                Some((loaded, versions)) if loaded == address => versions,
+                // The bodies of a damaged list are read from the cluster again.
+                _ => split_damage(self.earlier.archive.read::<VersionList>(&address.file).await)?
+                    .map_or_else(|_| Vec::new(), |list| list.versions),
+            };
+            for saved in &versions {
+                if let Some(&index) = wanted.get(&identity(&saved.version))
+                    && saved.version.has_body_of(&page[index])
+                    && self.earlier.has_packs_of(saved)
+                {
+                    found[index] = Some(saved.parts.clone());
+                    wanted.remove(&identity(&saved.version));
+                }
+            }
+            self.loaded = Some((address, versions));
+        }
+        Ok(found)
+    }
+}
+
+/// What tells the writes of a bucket apart.
+fn identity(version: &PortableVersion) -> [String; 3] {
+    [version.key.clone(), version.id.clone(), version.stamp.clone()]
+}

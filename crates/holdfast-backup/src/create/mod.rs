@@ -1,0 +1,172 @@
+//! Makes a backup: lists every version, reads the bodies that the archive lacks, and writes the summary last.
+//!
+//! **Invariant**: for each key, a backup holds what was acknowledged before it began, or something newer. Otherwise its
+//! summary names the gap (rule M11).
+
+mod bodies;
+mod bucket;
+mod earlier;
+
+use std::time::Instant;
+
+use holdfast_client::types::backups::{BackupBucket, BackupReport, BackupSettings};
+use holdfast_client::{Changes, Error, ErrorKind};
+use holdfast_s3::encoding::time::amz_date;
+
+use crate::archive::{BackupArchive, summary_file};
+use crate::error::failure;
+use crate::format::{BackupSummary, SavedBucket};
+use crate::lock::ArchiveLock;
+use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
+use crate::progress::WorkProgress;
+use crate::seal::random_id;
+use bodies::BodyCopier;
+use earlier::EarlierBodies;
+
+#[derive(Default, Debug)]
+pub struct BackupOptions {
+    /// Empty: all.
+    pub buckets: Vec<String>,
+    /// Continues an archive whose last backup is of another cluster.
+    pub is_new_cluster: bool,
+    /// The age of the last whole backup from which the cluster warns.
+    pub age_s_max: Option<u64>,
+}
+
+pub struct CreatedBackup {
+    pub summary: BackupSummary,
+    pub warnings: Vec<String>,
+}
+
+pub async fn create(
+    archive: &BackupArchive,
+    nodes: &ClusterNodes,
+    options: &BackupOptions,
+    progress: &WorkProgress,
+) -> Result<CreatedBackup, Error> {
+    let (began, settings) = (Instant::now(), read_settings(nodes).await?);
+    let buckets = chosen_buckets(&settings, options)?;
+    progress.update(|counts| {
+        counts.expected_versions = buckets.iter().map(|bucket| bucket.versions).sum();
+        counts.expected_bytes = buckets.iter().map(|bucket| bucket.bytes).sum();
+    });
+    let summary = ArchiveLock::hold(archive, async |lock| {
+        archive.ensure_marker().await?;
+        let earlier = EarlierBodies::load(archive).await?;
+        if !options.is_new_cluster {
+            require_same_cluster(archive, earlier.last_backup(), &settings)?;
+        }
+        let mut summary = empty_summary(&settings, options);
+        let copier = BodyCopier::new(archive, nodes, progress);
+        let save_all = async {
+            for listed in &buckets {
+                let (saved, gaps) = bucket::save(&copier, listed, earlier.of_bucket(&listed.name)).await?;
+                summary.buckets.extend(saved);
+                summary.gaps.extend(gaps);
+            }
+            update_settings(&mut summary, read_settings(nodes).await?);
+            summary.ended_ms += began.elapsed().as_millis() as u64;
+            lock.confirm()?;
+            archive.write(&summary_file(&summary.id), &summary).await
+        };
+        let written = save_all.await.map_err(|error| Error {
+            changes: Changes::Partial(
+                "no backup was added, and earlier ones are unharmed; the same command continues".into(),
+            ),
+            ..error
+        })?;
+        progress.update(|counts| counts.bytes_written += written);
+        // A note that stays only delays the deletion of its packs until the next backup.
+        let _ = earlier.delete_notes(&summary).await;
+        Ok(summary)
+    })
+    .await?;
+    let reported = report(archive, nodes, &summary, options).await;
+    let warning = |error| format!("the cluster's status will not show this backup: {error}");
+    let warnings = Vec::from_iter(reported.err().map(warning));
+    Ok(CreatedBackup { summary, warnings })
+}
+
+async fn read_settings(nodes: &ClusterNodes) -> Result<BackupSettings, Error> {
+    let settings = nodes.ask(ANSWER_TIMEOUT, async |node| node.backup_settings().await);
+    Ok(settings.await?.into_typed())
+}
+
+fn chosen_buckets<'a>(settings: &'a BackupSettings, options: &BackupOptions) -> Result<Vec<&'a BackupBucket>, Error> {
+    let exists = |name: &&String| settings.buckets.iter().any(|bucket| bucket.name == **name);
+    if let Some(name) = options.buckets.iter().find(|name| !exists(name)) {
+        let message = format!("the bucket {name} does not exist");
+        return Err(failure(ErrorKind::NotFound, message, "`holdfast ls` lists the buckets"));
+    }
+    let is_chosen = |bucket: &&BackupBucket| options.buckets.is_empty() || options.buckets.contains(&bucket.name);
+    Ok(settings.buckets.iter().filter(is_chosen).collect())
+}
+
+/// Otherwise the backups of an empty test cluster would become the latest, and `forget` would delete the real ones.
+fn require_same_cluster(
+    archive: &BackupArchive,
+    last: Option<&BackupSummary>,
+    settings: &BackupSettings,
+) -> Result<(), Error> {
+    match last {
+        Some(last) if last.cluster_id != settings.cluster_id => Err(failure(
+            ErrorKind::Failed,
+            format!("the last backup in {} is of another cluster", archive.name),
+            "check the endpoint, and give each cluster its own archive; if this one replaces the other, add --new-cluster",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSummary {
+    let time = amz_date(settings.now_ms / 1_000).replace(['T', 'Z'], "-");
+    BackupSummary {
+        id: format!("{time}{}", &random_id()[..12]),
+        cluster_id: settings.cluster_id.clone(),
+        began_ms: settings.now_ms,
+        ended_ms: settings.now_ms,
+        is_partial: !options.buckets.is_empty(),
+        gaps: Vec::new(),
+        access: serde_json::Value::Null,
+        buckets: Vec::new(),
+    }
+}
+
+/// The settings must be newer than the versions, which may need an encryption key or versioning from after the beginning.
+fn update_settings(summary: &mut BackupSummary, settings: BackupSettings) {
+    summary.access = settings.access;
+    summary.gaps.extend(settings.gaps);
+    for SavedBucket { name, definition, .. } in &mut summary.buckets {
+        let Some(now) = settings.buckets.iter().find(|bucket| bucket.name == *name) else {
+            continue;
+        };
+        if now.definition["created_ms"] != definition["created_ms"] {
+            summary
+                .gaps
+                .push(format!("{name}: it was deleted and created again during the backup"));
+        }
+        *definition = now.definition.clone();
+    }
+}
+
+/// A backup of chosen buckets is not reported, because it would silence the warning about all others.
+async fn report(
+    archive: &BackupArchive,
+    nodes: &ClusterNodes,
+    summary: &BackupSummary,
+    options: &BackupOptions,
+) -> Result<(), Error> {
+    if summary.is_partial {
+        return Ok(());
+    }
+    let report = BackupReport {
+        archive: archive.name.clone(),
+        began_ms: summary.began_ms,
+        is_whole: summary.is_whole(),
+        versions: summary.versions(),
+        bytes: summary.bytes(),
+        age_s_max: options.age_s_max,
+    };
+    let reported = nodes.ask(ANSWER_TIMEOUT, async |node| node.report_backup(&report).await);
+    reported.await.map(drop)
+}

@@ -1,0 +1,151 @@
+//! The documents of an archive. docs/internals/format-backup.md describes them, and `golden/` holds an example.
+//!
+//! **Invariant**: every later release reads what this one writes. An unknown field is refused, because ignoring it could
+//! drop a protection.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use holdfast_s3::portable::{PortablePart, PortableVersion};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub(crate) const PACKS: &str = "packs";
+pub(crate) const LISTS: &str = "lists";
+pub(crate) const BACKUPS: &str = "backups";
+pub(crate) const NOTES: &str = "notes";
+pub(crate) const DAMAGE: &str = "damage";
+pub(crate) const LOCKS: &str = "locks";
+
+/// One backup. It is written last, so a backup without a summary does not exist.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupSummary {
+    pub id: String,
+    pub cluster_id: String,
+    /// By a node's clock, in Unix milliseconds.
+    pub began_ms: u64,
+    pub ended_ms: u64,
+    /// Only chosen buckets were backed up.
+    pub is_partial: bool,
+    /// Why the backup is not whole, in words (rule M11).
+    pub gaps: Vec<String>,
+    /// Keys, users, roles and the like, as the cluster wrote them.
+    pub access: Value,
+    pub buckets: Vec<SavedBucket>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SavedBucket {
+    pub name: String,
+    /// Its settings, as the cluster wrote them.
+    pub definition: Value,
+    pub versions: u64,
+    pub bytes: u64,
+    /// The named encryption keys that its versions use.
+    pub encryption_keys: BTreeSet<String>,
+    /// In the order of their keys. Two lists share a key only if it has very many versions.
+    pub lists: Vec<ListAddress>,
+}
+
+/// Names a list, and the keys with which it begins and ends.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListAddress {
+    pub file: String,
+    pub first_key: String,
+    pub last_key: String,
+}
+
+/// Versions by key, and newest first within a key. A note has the same form.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct VersionList {
+    pub(crate) bucket: String,
+    pub(crate) versions: Vec<SavedVersion>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SavedVersion {
+    pub(crate) version: PortableVersion,
+    /// A delete marker has none.
+    pub(crate) parts: Vec<SavedPart>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SavedPart {
+    pub(crate) part: PortablePart,
+    /// BLAKE3, in hex.
+    pub(crate) hash: String,
+    pub(crate) extents: Vec<PackExtent>,
+}
+
+/// Bytes of a pack, counted without the tags of its blocks.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PackExtent {
+    pub(crate) pack: String,
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+}
+
+impl BackupSummary {
+    pub const fn is_whole(&self) -> bool {
+        self.gaps.is_empty()
+    }
+
+    pub fn versions(&self) -> u64 {
+        self.buckets.iter().map(|bucket| bucket.versions).sum()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.buckets.iter().map(|bucket| bucket.bytes).sum()
+    }
+
+    pub fn bucket(&self, name: &str) -> Option<&SavedBucket> {
+        self.buckets.iter().find(|bucket| bucket.name == name)
+    }
+
+    pub(crate) fn lists(&self) -> impl Iterator<Item = &ListAddress> {
+        self.buckets.iter().flat_map(|bucket| &bucket.lists)
+    }
+}
+
+impl VersionList {
+    /// `None` for an empty list.
+    pub(crate) fn address(&self, file: String) -> Option<ListAddress> {
+        let keys = || self.versions.iter().map(|saved| &saved.version.key);
+        Some(ListAddress {
+            file,
+            first_key: keys().min()?.clone(),
+            last_key: keys().max()?.clone(),
+        })
+    }
+
+    pub(crate) fn extents(&self) -> impl Iterator<Item = &PackExtent> {
+        self.versions.iter().flat_map(SavedVersion::extents)
+    }
+}
+
+impl SavedVersion {
+    pub(crate) fn extents(&self) -> impl Iterator<Item = &PackExtent> {
+        self.parts.iter().flat_map(|part| &part.extents)
+    }
+}
+
+impl PackExtent {
+    pub(crate) const fn range(&self) -> Range<u64> {
+        self.offset..self.offset + self.length
+    }
+}
+
+/// How messages name a version.
+pub(crate) fn version_name(bucket: &str, version: &PortableVersion) -> String {
+    match version.id.as_str() {
+        "null" => format!("{bucket}/{}", version.key),
+        id => format!("{bucket}/{} (version {id})", version.key),
+    }
+}

@@ -1,0 +1,118 @@
+//! Spreads requests over the nodes of a cluster, and retries at another node when one fails.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_client::rest::RestClient;
+use holdfast_client::{Error, ErrorKind};
+use parking_lot::Mutex;
+
+use crate::error::{failure, is_transient};
+
+/// A node gives up a request after 30 s and answers, so a much longer silence means that it hangs.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
+/// A node that has failed gets no request for this long, unless all have failed.
+const AVOIDED_FOR: Duration = Duration::from_secs(60);
+/// The backoff after every node has been tried. Together these pauses outlast the restart of a node.
+const BACKOFF_S: [u64; 6] = [1, 1, 2, 4, 8, 16];
+
+/// The nodes through which a command reaches its cluster.
+pub struct ClusterNodes {
+    clients: Vec<RestClient>,
+    failed_at: Mutex<Vec<Option<Instant>>>,
+    turn: AtomicUsize,
+    /// Until then a failure is more likely a wrong address than a restart, and is reported without a backoff.
+    has_answered: AtomicBool,
+}
+
+impl ClusterNodes {
+    /// Takes one client without a timeout for each endpoint, and at least one.
+    pub fn new(clients: Vec<RestClient>) -> Self {
+        assert!(!clients.is_empty(), "a cluster has an endpoint");
+        Self {
+            failed_at: Mutex::new(vec![None; clients.len()]),
+            clients,
+            turn: AtomicUsize::new(0),
+            has_answered: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) const fn attempts(&self) -> NodeAttempts<'_> {
+        NodeAttempts {
+            nodes: self,
+            current: 0,
+            failures: 0,
+        }
+    }
+
+    /// Sends a request that is safe to repeat.
+    pub(crate) async fn ask<T>(
+        &self,
+        timeout: Duration,
+        request: impl AsyncFn(&RestClient) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut attempts = self.attempts();
+        loop {
+            match within(timeout, request(attempts.next_client())).await {
+                Ok(answer) => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    return Ok(answer);
+                }
+                Err(error) => attempts.back_off(error).await?,
+            }
+        }
+    }
+}
+
+/// The attempts at one piece of work.
+pub(crate) struct NodeAttempts<'a> {
+    nodes: &'a ClusterNodes,
+    current: usize,
+    failures: usize,
+}
+
+impl<'a> NodeAttempts<'a> {
+    pub(crate) fn next_client(&mut self) -> &'a RestClient {
+        let (nodes, failed_at) = (self.nodes, self.nodes.failed_at.lock());
+        let turn = nodes.turn.fetch_add(1, Ordering::Relaxed);
+        let in_turn = (0..failed_at.len()).map(|step| (turn + step) % failed_at.len());
+        let recent_failure = |index: &usize| failed_at[*index].filter(|at| at.elapsed() < AVOIDED_FOR);
+        self.current = in_turn.min_by_key(recent_failure).unwrap_or_default();
+        &nodes.clients[self.current]
+    }
+
+    /// Waits until a retry is due, or returns the error if none is.
+    pub(crate) async fn back_off(&mut self, error: Error) -> Result<(), Error> {
+        if !is_transient(&error) {
+            return Err(error);
+        }
+        self.nodes.failed_at.lock()[self.current] = Some(Instant::now());
+        self.failures += 1;
+        let Some(round) = self.failures.checked_sub(self.nodes.clients.len()) else {
+            return Ok(());
+        };
+        let has_answered = self.nodes.has_answered.load(Ordering::Relaxed);
+        let pause_s = BACKOFF_S.get(round).filter(|_| has_answered).ok_or(error)?;
+        tokio::time::sleep(Duration::from_secs(*pause_s)).await;
+        Ok(())
+    }
+
+    /// Long work may fail any number of times, as long as it advances in between.
+    pub(crate) const fn note_progress(&mut self) {
+        self.failures = 0;
+    }
+}
+
+pub(crate) async fn within<T>(timeout: Duration, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    tokio::time::timeout(timeout, request).await.unwrap_or_else(|_| {
+        Err(unavailable(format!(
+            "a node has not answered for {} s",
+            timeout.as_secs()
+        )))
+    })
+}
+
+pub(crate) fn unavailable(message: impl Into<String>) -> Error {
+    let advice = "check `holdfast cluster status`, and run the command again, which continues";
+    failure(ErrorKind::Unavailable, message, advice)
+}

@@ -1,0 +1,204 @@
+//! Writes bodies into packs, and reads them back. A pack is a row of sealed blocks of one length, so that a restore can
+//! read any range, and so that a flipped bit costs only the bodies in its block.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use holdfast_client::Error;
+
+use crate::archive::BackupArchive;
+use crate::error::{damaged, split_damage};
+use crate::format::{PACKS, PackExtent};
+use crate::progress::WorkProgress;
+use crate::seal::{TAG_BYTES, random_id};
+use crate::store::blocking;
+
+pub(crate) const BLOCK_BYTES: u64 = 16 << 10;
+pub(crate) const SEALED_BLOCK_BYTES: u64 = BLOCK_BYTES + TAG_BYTES as u64;
+/// One put to any S3 store, and little enough to keep a few in memory.
+const PACK_BYTES_MAX: u64 = 16 << 20;
+/// Reading this much in vain is cheaper than another request.
+const GAP_BYTES_MAX: u64 = 256 << 10;
+/// A read takes no further extent beyond this length.
+const SPAN_BYTES_MAX: u64 = 4 << 20;
+
+/// Two digits make a folder, because some file systems are slow with a million files in one.
+pub(crate) fn pack_file(id: &str) -> String {
+    format!("{PACKS}/{}/{id}", id.get(..2).unwrap_or_default())
+}
+
+/// The lengths of all packs, by id.
+pub(crate) async fn stored_packs(archive: &BackupArchive) -> Result<HashMap<String, u64>, Error> {
+    let by_id = |(file, length): (String, u64)| {
+        let id = file.rsplit('/').next()?;
+        (pack_file(id) == file).then(|| (id.to_owned(), length))
+    };
+    Ok(archive.store.list(PACKS).await?.into_iter().filter_map(by_id).collect())
+}
+
+/// The numbers of the blocks that hold these bytes.
+pub(crate) const fn blocks_of(range: &Range<u64>) -> Range<u64> {
+    range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)
+}
+
+pub(crate) struct PackWriter<'a> {
+    archive: &'a BackupArchive,
+    progress: &'a WorkProgress,
+    id: String,
+    /// The blocks so far, each with room for its tag.
+    content: Vec<u8>,
+    length: u64,
+}
+
+impl<'a> PackWriter<'a> {
+    pub(crate) fn new(archive: &'a BackupArchive, progress: &'a WorkProgress) -> Self {
+        Self {
+            archive,
+            progress,
+            id: random_id(),
+            content: Vec::new(),
+            length: 0,
+        }
+    }
+
+    /// Adds bytes to a part that has these extents so far. They are durable after the next [`Self::flush`].
+    pub(crate) async fn append(&mut self, mut data: &[u8], extents: &mut Vec<PackExtent>) -> Result<(), Error> {
+        while !data.is_empty() {
+            let room = BLOCK_BYTES - self.length % BLOCK_BYTES;
+            let (piece, rest) = data.split_at(data.len().min(room as usize));
+            let length = piece.len() as u64;
+            match extents.last_mut() {
+                Some(last) if last.pack == self.id && last.range().end == self.length => last.length += length,
+                _ => extents.push(PackExtent {
+                    pack: self.id.clone(),
+                    offset: self.length,
+                    length,
+                }),
+            }
+            if self.length == BLOCK_BYTES {
+                let whole_bytes = PACK_BYTES_MAX / BLOCK_BYTES * SEALED_BLOCK_BYTES;
+                self.content.reserve_exact(whole_bytes as usize - self.content.len());
+            }
+            self.content.extend_from_slice(piece);
+            if length == room {
+                self.content.extend([0; TAG_BYTES]);
+            }
+            (data, self.length) = (rest, self.length + length);
+            if self.length == PACK_BYTES_MAX {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn flush(&mut self) -> Result<(), Error> {
+        if self.length == 0 {
+            return Ok(());
+        }
+        let full = std::mem::replace(self, Self::new(self.archive, self.progress));
+        let (file, mut content) = (pack_file(&full.id), full.content);
+        let stored_bytes = full.length.div_ceil(BLOCK_BYTES) * SEALED_BLOCK_BYTES;
+        content.resize(stored_bytes as usize, 0);
+        let key = self.archive.key.of_file(&file);
+        let sealed = blocking(move || {
+            for (number, block) in (0..).zip(content.chunks_mut(SEALED_BLOCK_BYTES as usize)) {
+                key.seal(number, block);
+            }
+            content
+        });
+        self.archive.store.put(&file, sealed.await.into()).await?;
+        self.progress.update(|counts| counts.bytes_written += stored_bytes);
+        Ok(())
+    }
+}
+
+/// Consecutive blocks of a pack, opened.
+pub(crate) struct PackSpan {
+    pack: String,
+    blocks: Range<u64>,
+    content: Bytes,
+    /// The blocks that are missing or do not open.
+    pub(crate) bad_blocks: Vec<u64>,
+    /// What is wrong with those.
+    pub(crate) damage: Error,
+}
+
+impl PackSpan {
+    pub(crate) async fn read(archive: &BackupArchive, pack: &str, blocks: Range<u64>) -> Result<Self, Error> {
+        let file = pack_file(pack);
+        let range = blocks.start * SEALED_BLOCK_BYTES..blocks.end * SEALED_BLOCK_BYTES;
+        let wanted_bytes = (range.end - range.start) as usize;
+        let (mut content, damage) = match split_damage(archive.store.get(&file, Some(range)).await)? {
+            Ok(content) if content.len() < wanted_bytes => (content, damaged(&file, "is cut short")),
+            Ok(content) => (content, damaged(&file, "is damaged")),
+            Err(damage) => (Vec::new(), damage),
+        };
+        let (key, numbers) = (archive.key.of_file(&file), blocks.clone());
+        let (content, bad_blocks) = blocking(move || {
+            let mut bad_blocks = Vec::new();
+            for (index, number) in numbers.enumerate() {
+                let place = index * BLOCK_BYTES as usize..(index + 1) * SEALED_BLOCK_BYTES as usize;
+                if !(content.get_mut(place)).is_some_and(|place| key.open(number, place, index * TAG_BYTES)) {
+                    bad_blocks.push(number);
+                }
+            }
+            (content.into(), bad_blocks)
+        })
+        .await;
+        Ok(Self {
+            pack: pack.to_owned(),
+            blocks,
+            content,
+            bad_blocks,
+            damage,
+        })
+    }
+
+    fn covers(&self, extent: &PackExtent) -> bool {
+        let blocks = blocks_of(&extent.range());
+        self.pack == extent.pack && self.blocks.start <= blocks.start && blocks.end <= self.blocks.end
+    }
+
+    fn bytes_of(&self, extent: &PackExtent) -> Result<Bytes, Error> {
+        let blocks = blocks_of(&extent.range());
+        if self.bad_blocks.iter().any(|number| blocks.contains(number)) {
+            return Err(self.damage.clone());
+        }
+        let start = (extent.offset - self.blocks.start * BLOCK_BYTES) as usize;
+        Ok(self.content.slice(start..start + extent.length as usize))
+    }
+}
+
+/// Reads extents that are known in advance. Neighbours in a pack share one request.
+pub(crate) struct PackReader<'a> {
+    archive: &'a BackupArchive,
+    extents: Vec<&'a PackExtent>,
+    span: Option<PackSpan>,
+}
+
+impl<'a> PackReader<'a> {
+    pub(crate) const fn new(archive: &'a BackupArchive, extents: Vec<&'a PackExtent>) -> Self {
+        let span = None;
+        Self { archive, extents, span }
+    }
+
+    pub(crate) async fn read(&mut self, index: usize) -> Result<Bytes, Error> {
+        let extent = self.extents[index];
+        if let Some(span) = self.span.as_ref().filter(|span| span.covers(extent)) {
+            return span.bytes_of(extent);
+        }
+        self.span = None;
+        let mut range = extent.range();
+        for next in self.extents[index + 1..].iter().take_while(|it| it.pack == extent.pack) {
+            let joined = range.start.min(next.offset)..range.end.max(next.range().end);
+            let allowed_bytes = range.end - range.start + next.length + GAP_BYTES_MAX;
+            if joined.end - joined.start > allowed_bytes.min(SPAN_BYTES_MAX) {
+                break;
+            }
+            range = joined;
+        }
+        let span = PackSpan::read(self.archive, &extent.pack, blocks_of(&range)).await?;
+        self.span.insert(span).bytes_of(extent)
+    }
+}

@@ -1,0 +1,156 @@
+//! Restores a backup: adds keys and roles, then creates, fills and opens each bucket (rule M9).
+//!
+//! **Invariant**: a bucket is opened to clients only if all its versions are stored. The cluster knows how far a restore
+//! has come, so the archive is only read, and the same command continues on any machine.
+
+mod bucket;
+mod request;
+
+use std::time::Duration;
+
+use holdfast_client::types::backups::{FinishRestore, RestoreAccess, RestoredAccess, RestoredBucket, StartRestore};
+use holdfast_client::{Error, ErrorKind};
+use holdfast_s3::encoding::time::iso_date;
+
+use crate::archive::{BackupArchive, BackupCatalog};
+use crate::error::failure;
+use crate::format::{BackupSummary, SavedBucket};
+use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
+use crate::progress::WorkProgress;
+pub use bucket::UnrestoredVersions;
+
+/// Each key is a change of the registry, so thousands take minutes.
+const ACCESS_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Which backup to restore. Without an id, it is the last one that has ended by `at_ms` and has the buckets.
+#[derive(Default, Debug)]
+pub struct BackupChoice {
+    pub id: Option<String>,
+    pub at_ms: Option<u64>,
+    /// Empty: everything.
+    pub buckets: Vec<String>,
+}
+
+impl BackupChoice {
+    pub fn among<'a>(&self, catalog: &'a BackupCatalog) -> Result<&'a BackupSummary, Error> {
+        let fitting = catalog.backups.iter().filter(|backup| {
+            self.id.as_ref().is_none_or(|id| *id == backup.id)
+                && self.at_ms.is_none_or(|at_ms| backup.ended_ms <= at_ms)
+                && self.buckets.iter().all(|name| backup.bucket(name).is_some())
+        });
+        // A backup of chosen buckets stands for everything only if there is no other.
+        let found = fitting.max_by_key(|backup| (!backup.is_partial || !self.buckets.is_empty(), backup.began_ms));
+        found.ok_or_else(|| {
+            let mut message = "the archive has no readable backup".to_owned();
+            message.extend(self.id.iter().map(|id| format!(" {id}")));
+            message.extend((!self.buckets.is_empty()).then(|| format!(" of {}", self.buckets.join(" and "))));
+            message.extend(self.at_ms.map(|at_ms| format!(" that ended by {}", iso_date(at_ms))));
+            failure(ErrorKind::NotFound, message, "`holdfast backup list` shows what it has")
+        })
+    }
+}
+
+/// The restore of one backup into one cluster. Each step is safe to repeat.
+pub struct BackupRestore<'a> {
+    pub archive: &'a BackupArchive,
+    pub nodes: &'a ClusterNodes,
+    pub backup: &'a BackupSummary,
+    pub progress: &'a WorkProgress,
+}
+
+/// A bucket of the backup, and the name that it gets.
+#[derive(Clone, Copy)]
+pub struct RestoreTarget<'a> {
+    pub saved: &'a SavedBucket,
+    pub name: &'a str,
+}
+
+impl BackupRestore<'_> {
+    /// Adds all keys, roles and the like, or only the encryption keys that these buckets need.
+    pub async fn add_access(
+        &self,
+        only_for: Option<&[RestoreTarget<'_>]>,
+        dry_run: bool,
+    ) -> Result<RestoredAccess, Error> {
+        let mut access = self.backup.access.clone();
+        if let (Some(targets), Some(keys)) = (only_for, access["encryption_keys"].as_object_mut()) {
+            keys.retain(|name, _| targets.iter().any(|target| uses_key(target.saved, name)));
+        }
+        let request = RestoreAccess {
+            access,
+            only_encryption_keys: only_for.is_some(),
+            dry_run,
+        };
+        // The long timeout must not be spent on a node that hangs from the start.
+        (self.nodes.ask(ANSWER_TIMEOUT, async |node| node.last_backup().await)).await?;
+        let answer = (self.nodes).ask(ACCESS_TIMEOUT, async |node| node.restore_access(&request).await);
+        Ok(answer.await?.into_typed())
+    }
+
+    /// Creates the bucket, or finds its restore begun or finished. A finished one gets the configurations in `activate`.
+    pub async fn start(
+        &self,
+        target: RestoreTarget<'_>,
+        activate: &[String],
+        dry_run: bool,
+    ) -> Result<RestoredBucket, Error> {
+        let request = StartRestore {
+            source: format!("{}/{}", self.backup.id, target.saved.name),
+            definition: target.saved.definition.clone(),
+            activate: activate.to_vec(),
+            dry_run,
+        };
+        let answer = (self.nodes).ask(ANSWER_TIMEOUT, async |node| {
+            node.start_restore(target.name, &request).await
+        });
+        Ok(answer.await?.into_typed())
+    }
+
+    /// Tells the progress how much these buckets have.
+    pub fn expect(&self, targets: &[RestoreTarget<'_>]) {
+        self.progress.update(|counts| {
+            counts.expected_versions = targets.iter().map(|target| target.saved.versions).sum();
+            counts.expected_bytes = targets.iter().map(|target| target.saved.bytes).sum();
+        });
+    }
+
+    /// Stores the versions of a bucket that has been started, and opens it unless some are missing.
+    pub async fn fill(
+        &self,
+        target: RestoreTarget<'_>,
+        is_continued: bool,
+    ) -> Result<Result<RestoredBucket, UnrestoredVersions>, Error> {
+        self.progress
+            .update(|counts| target.name.clone_into(&mut counts.bucket));
+        let filler = request::VersionSender {
+            archive: self.archive,
+            nodes: self.nodes,
+            progress: self.progress,
+            bucket: target.name,
+            is_continued,
+        };
+        let missing = bucket::fill(&filler, &target.saved.lists).await?;
+        if missing.count > 0 {
+            return Ok(Err(missing));
+        }
+        finish(self.nodes, target.name, false).await.map(Ok)
+    }
+}
+
+/// Opens a bucket whose restore has not stored all versions.
+pub async fn abandon(nodes: &ClusterNodes, bucket: &str) -> Result<RestoredBucket, Error> {
+    finish(nodes, bucket, true).await
+}
+
+async fn finish(nodes: &ClusterNodes, bucket: &str, abandon: bool) -> Result<RestoredBucket, Error> {
+    let request = FinishRestore { abandon };
+    let answer = nodes.ask(ANSWER_TIMEOUT, async |node| node.finish_restore(bucket, &request).await);
+    Ok(answer.await?.into_typed())
+}
+
+/// Versions and configurations may name a key by an ARN that ends in its name.
+fn uses_key(bucket: &SavedBucket, name: &str) -> bool {
+    let default = bucket.definition["configurations"]["encryption"].as_str();
+    bucket.encryption_keys.iter().any(|id| id.ends_with(name))
+        || default.is_some_and(|xml| xml.contains(&format!("{name}<")))
+}

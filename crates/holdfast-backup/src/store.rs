@@ -1,0 +1,259 @@
+//! Keeps the files of an archive in a directory, or in a bucket of any S3 store.
+//!
+//! **Invariant**: a file appears whole or not at all, and is durable when its write returns.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_client::connection::error_chain;
+use holdfast_client::s3::{Method, S3Client, S3Request};
+use holdfast_client::{Error, ErrorKind, HfUri};
+
+use crate::error::{damaged, failure, is_transient};
+
+/// Marks a file of a directory while it is written.
+pub(crate) const PARTIAL_SUFFIX: &str = ".partial";
+/// The S3 client retries for three seconds. With these pauses, a store may be away for a minute.
+const BACKOFF_S: [u64; 6] = [0, 1, 2, 5, 10, 20];
+const IS_MISSING: &str = "is missing";
+
+/// Where an archive is.
+pub enum ArchiveStore {
+    Directory(PathBuf),
+    Bucket(Box<ArchiveBucket>),
+}
+
+pub struct ArchiveBucket {
+    s3: S3Client,
+    /// Its key is empty, or ends with a slash.
+    root: HfUri,
+    /// Until then a failure is more likely a wrong address than an outage, and is reported without a backoff.
+    has_answered: AtomicBool,
+}
+
+/// A file's name from the root of the archive, and its length.
+pub(crate) type StoredFile = (String, u64);
+
+impl ArchiveStore {
+    pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str) -> Self {
+        let folders = prefix.split('/').filter(|folder| !folder.is_empty());
+        Self::Bucket(Box::new(ArchiveBucket {
+            s3,
+            root: HfUri::new(bucket, String::from_iter(folders.flat_map(|folder| [folder, "/"]))),
+            has_answered: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) async fn put(&self, name: &str, content: Bytes) -> Result<(), Error> {
+        match self {
+            Self::Directory(root) => {
+                let (root, path) = (root.clone(), root.join(name));
+                blocking(move || write_file(&root, &path, &content).map_err(|error| unwritable(&path, &error))).await
+            }
+            Self::Bucket(bucket) => {
+                let put = async || bucket.s3.put_object(&bucket.uri(name), content.clone()).await;
+                bucket.retrying(put).await.map(drop)
+            }
+        }
+    }
+
+    /// Reads a file, or as much of the range as it has. A missing file is damage.
+    pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Vec<u8>, Error> {
+        match self {
+            Self::Directory(root) => {
+                let path = root.join(name);
+                let read = blocking(move || read_file(&path, range)).await;
+                read.map_err(|error| match error.kind() {
+                    io::ErrorKind::NotFound => damaged(name, IS_MISSING),
+                    _ if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
+                        damaged(name, "cannot be read from its disk")
+                    }
+                    _ => Error::io(format!("{} cannot be read", root.join(name).display()), &error),
+                })
+            }
+            Self::Bucket(bucket) => match bucket.retrying(async || bucket.get(name, range.as_ref()).await).await {
+                Err(error) if error.has_code("NoSuchKey") => Err(damaged(name, IS_MISSING)),
+                Err(error) if error.has_code("InvalidRange") => Ok(Vec::new()),
+                outcome => outcome,
+            },
+        }
+    }
+
+    /// All files in a folder and below it, sorted by name.
+    pub(crate) async fn list(&self, folder: &'static str) -> Result<Vec<StoredFile>, Error> {
+        let mut files = match self {
+            Self::Directory(root) => {
+                let (from, mut files) = (root.clone(), Vec::new());
+                let listed = blocking(move || list_directory(&from, folder, &mut files).map(|()| files)).await;
+                listed.map_err(|error| Error::io(format!("{} cannot be read", root.join(folder).display()), &error))?
+            }
+            Self::Bucket(bucket) => bucket.list(folder).await?,
+        };
+        files.sort_unstable();
+        Ok(files)
+    }
+
+    /// It succeeds, too, if there is no such file.
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), Error> {
+        match self {
+            Self::Directory(root) => {
+                let path = root.join(name);
+                blocking(move || match fs::remove_file(&path).and_then(|()| sync_parent(&path)) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                        Err(Error::io(format!("{} cannot be deleted", path.display()), &error))
+                    }
+                    _ => Ok(()),
+                })
+                .await
+            }
+            Self::Bucket(bucket) => (bucket.retrying(async || bucket.s3.delete_object(&bucket.uri(name)).await)).await,
+        }
+    }
+}
+
+impl ArchiveBucket {
+    fn uri(&self, name: &str) -> HfUri {
+        self.root.with_key(format!("{}{name}", self.root.key))
+    }
+
+    async fn get(&self, name: &str, range: Option<&Range<u64>>) -> Result<Vec<u8>, Error> {
+        let uri = self.uri(name);
+        let mut request = S3Request::object(Method::Get, &uri.bucket, &uri.key);
+        if let Some(range) = range {
+            request = request.header("range", format!("bytes={}-{}", range.start, range.end - 1));
+        }
+        let body = self.s3.send(request).await?.bytes().await;
+        body.map(Vec::from).map_err(|error| {
+            let cause = error_chain(&error.without_url());
+            let message = format!("the store of the archive broke off while it sent {name}: {cause}");
+            failure(ErrorKind::Unavailable, message, "check that store, and try again")
+        })
+    }
+
+    async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, Error> {
+        let (uri, mut files, mut after) = (self.uri(&format!("{folder}/")), Vec::new(), None::<String>);
+        loop {
+            let list = async || self.s3.list_objects(&uri, "", after.as_deref()).await;
+            let page = self.retrying(list).await?;
+            let entries = page.entries.into_iter().filter(|entry| !entry.key.ends_with('/'));
+            files.extend(entries.map(|entry| (entry.key[self.root.key.len()..].to_owned(), entry.size)));
+            after = page.next;
+            if after.is_none() {
+                return Ok(files);
+            }
+        }
+    }
+
+    async fn retrying<T>(&self, request: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+        let mut pauses_s = BACKOFF_S.into_iter();
+        loop {
+            let error = match request().await {
+                Err(error) if is_transient(&error) => error,
+                outcome => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    return outcome.map_err(with_own_advice);
+                }
+            };
+            match pauses_s.next() {
+                Some(pause_s) if pause_s == 0 || self.has_answered.load(Ordering::Relaxed) => {
+                    tokio::time::sleep(Duration::from_secs(pause_s)).await;
+                }
+                _ => return Err(with_own_advice(error)),
+            }
+        }
+    }
+}
+
+/// The S3 client's advice is about remotes, but an archive has settings of its own.
+fn with_own_advice(error: Error) -> Error {
+    let advice = match &error.advice {
+        advice if !advice.contains("holdfast ") => return error,
+        advice if advice.contains("--region") => "set HOLDFAST_ARCHIVE_REGION to the region of the bucket",
+        advice if advice.contains("--ca") => {
+            "check the host name, and set HOLDFAST_ARCHIVE_CA to the store's authority"
+        }
+        _ if error.has_code("NoSuchBucket") => "check the URL of the archive, or create that bucket",
+        _ => "check the URL of the archive, HOLDFAST_ARCHIVE_ACCESS_KEY_ID and HOLDFAST_ARCHIVE_SECRET_ACCESS_KEY",
+    };
+    error.with_advice(advice)
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let outcome = tokio::task::spawn_blocking(work).await;
+    outcome.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Error {
+    let failure = Error::io(format!("{} cannot be written", path.display()), error);
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            failure.with_advice("make room on that disk, for example with `holdfast backup forget`, and try again")
+        }
+        io::ErrorKind::NotFound => {
+            failure.with_advice("check that the disk is mounted, and create the parent directory")
+        }
+        _ => failure,
+    }
+}
+
+fn write_file(root: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+    // Nothing above the archive is created, because a missing parent may be a disk that is not mounted.
+    let directories = Vec::from_iter(path.ancestors().skip(1).take_while(|it| it.starts_with(root)));
+    for directory in directories.into_iter().rev().filter(|it| !it.is_dir()) {
+        match fs::create_dir(directory) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => sync_parent(directory)?,
+        }
+    }
+    let mut partial = path.as_os_str().to_owned();
+    partial.push(PARTIAL_SUFFIX);
+    let written = File::create(&partial)
+        .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
+        .and_then(|()| fs::rename(&partial, path));
+    if written.is_err() {
+        let _ = fs::remove_file(&partial);
+    }
+    written.and_then(|()| sync_parent(path))
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+        // Some network file systems cannot sync a directory.
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+fn read_file(path: &Path, range: Option<Range<u64>>) -> io::Result<Vec<u8>> {
+    let Some(range) = range else { return fs::read(path) };
+    let (mut file, length) = (File::open(path)?, range.end - range.start);
+    file.seek(SeekFrom::Start(range.start))?;
+    let mut content = Vec::with_capacity(length as usize);
+    file.take(length).read_to_end(&mut content)?;
+    Ok(content)
+}
+
+fn list_directory(root: &Path, folder: &str, files: &mut Vec<StoredFile>) -> io::Result<()> {
+    let entries = match fs::read_dir(root.join(folder)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = format!("{folder}/{}", entry.file_name().to_string_lossy());
+        match fs::metadata(entry.path()) {
+            Ok(found) if found.is_dir() => list_directory(root, &name, files)?,
+            Ok(found) => files.push((name, found.len())),
+            // Another command has renamed or deleted it meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

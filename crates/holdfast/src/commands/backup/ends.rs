@@ -1,0 +1,122 @@
+//! Opens the two ends of a backup or restore: the archive, and the nodes of the cluster.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use holdfast_backup::archive::BackupArchive;
+use holdfast_backup::nodes::ClusterNodes;
+use holdfast_backup::seal::BackupKey;
+use holdfast_backup::store::ArchiveStore;
+use holdfast_client::connection::{Credentials, parse_endpoint};
+use holdfast_client::s3::S3Client;
+use holdfast_objects::http_client;
+
+use crate::commands::connection::RestArgs;
+use crate::commands::policy_file;
+use crate::failure::Failure;
+use crate::secret_file;
+use crate::terminal::print::note;
+
+const URL_EXAMPLE: &str = "write a directory, or a URL such as https://s3.example.org/BUCKET/PREFIX";
+
+#[derive(Args, Debug)]
+pub struct ArchiveArgs {
+    /// A directory, or https://HOST/BUCKET/PREFIX with HOLDFAST_ARCHIVE_ACCESS_KEY_ID and HOLDFAST_ARCHIVE_SECRET_ACCESS_KEY
+    pub archive: String,
+    /// File with the backup key, from `holdfast backup key`
+    #[arg(long, env = "HOLDFAST_BACKUP_KEY_FILE", value_name = "FILE")]
+    pub key_file: PathBuf,
+}
+
+impl ArchiveArgs {
+    pub async fn open(&self, may_create: bool) -> Result<BackupArchive, Failure> {
+        let (store, name) = if self.archive.contains("://") {
+            (bucket_store(self.archive.trim())?, self.archive.trim().to_owned())
+        } else {
+            let path = directory(&self.archive)?;
+            (ArchiveStore::Directory(path.clone()), path.display().to_string())
+        };
+        let key = (read_key(&self.key_file)?, &*self.key_file.to_string_lossy());
+        Ok(BackupArchive::open(store, name, key, may_create).await?)
+    }
+}
+
+fn directory(text: &str) -> Result<PathBuf, Failure> {
+    // `cp` takes REMOTE:BUCKET, which here would silently fill a directory of that name.
+    if text.is_empty() || text.split('/').next().is_some_and(|first| first.contains(':')) {
+        return Err(Failure::usage(format!("`{text}` is no archive"), URL_EXAMPLE));
+    }
+    let path = std::path::absolute(text).map_err(|error| Failure::io(text, &error))?;
+    if path.is_file() {
+        return Err(Failure::usage(
+            format!("{text} is a file, and an archive is a directory"),
+            URL_EXAMPLE,
+        ));
+    }
+    Ok(path)
+}
+
+fn read_key(path: &Path) -> Result<BackupKey, Failure> {
+    let text = secret_file::read(path)?;
+    if let Some(warning) = secret_file::open_to_others(path) {
+        note(format_args!("warning: {warning}"));
+    }
+    BackupKey::parse(&text).ok_or_else(|| {
+        Failure::usage(
+            format!("{} holds no backup key", path.display()),
+            "name the file that `holdfast backup key FILE` has made: its line is holdfast-backup-key- and 64 hex digits",
+        )
+    })
+}
+
+/// The key of the store comes from the environment and not from a remote, because a restore has no cluster to ask.
+fn bucket_store(text: &str) -> Result<ArchiveStore, Failure> {
+    let variable = |name: &str| {
+        let value = std::env::var(format!("HOLDFAST_ARCHIVE_{name}")).unwrap_or_default();
+        Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+    };
+    let set_key = "set HOLDFAST_ARCHIVE_ACCESS_KEY_ID and HOLDFAST_ARCHIVE_SECRET_ACCESS_KEY";
+    if text.split('/').nth(2).is_some_and(|authority| authority.contains('@')) {
+        return Err(Failure::usage("the URL of an archive must not hold a key", set_key));
+    }
+    let mut url = parse_endpoint(text).map_err(|error| error.with_advice(URL_EXAMPLE))?;
+    // The path is taken as it was typed, like that of hf://, so that the prefix is what other tools show.
+    let path = text.splitn(4, '/').nth(3).unwrap_or_default();
+    let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+    if bucket.is_empty() || path.contains(['?', '#']) || prefix.split('/').any(|it| matches!(it, "." | "..")) {
+        return Err(Failure::usage(
+            format!("`{text}` names no folder of a bucket"),
+            URL_EXAMPLE,
+        ));
+    }
+    url.set_path("");
+    let (Some(id), Some(secret)) = (variable("ACCESS_KEY_ID"), variable("SECRET_ACCESS_KEY")) else {
+        return Err(Failure::usage("the store of the archive needs an access key", set_key));
+    };
+    let mut credentials = Credentials::new(id, secret);
+    credentials.session_token = variable("SESSION_TOKEN");
+    credentials.region = variable("REGION").unwrap_or(credentials.region);
+    let ca = variable("CA")
+        .map(|path| policy_file::text(path.as_ref()))
+        .transpose()?;
+    let builder = || {
+        http_client::builder(ca.as_deref(), url.scheme() == "https").map_err(|error| {
+            let advice = "set it to a file with the authority of the store's certificate, in PEM";
+            Failure::usage(format!("HOLDFAST_ARCHIVE_CA is unusable: {error}"), advice)
+        })
+    };
+    let s3 = S3Client::for_remote("archive", url.clone(), credentials, [builder()?, builder()?])?;
+    Ok(ArchiveStore::in_bucket(s3, bucket, prefix))
+}
+
+pub fn cluster_nodes(rest: &RestArgs) -> Result<ClusterNodes, Failure> {
+    let clients = rest
+        .endpoints()?
+        .into_iter()
+        .map(|url| rest.client_without_timeout_at(vec![url]));
+    let clients = clients.collect::<Result<Vec<_>, _>>()?;
+    if clients.is_empty() {
+        return Err(Failure::usage("no REST endpoint is set", "add --rest-endpoint URL"));
+    }
+    Ok(ClusterNodes::new(clients))
+}

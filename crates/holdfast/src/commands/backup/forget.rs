@@ -1,0 +1,108 @@
+//! `backup forget`: shows which backups would go, asks, and deletes them.
+
+use std::num::NonZero;
+
+use clap::{ArgGroup, Args};
+use holdfast_backup::forget::{self, KeepPolicy};
+use serde_json::{Value, json};
+
+use super::ends::ArchiveArgs;
+use super::output::backup_table;
+use crate::byte_size::show_bytes;
+use crate::commands::wording::amount;
+use crate::failure::{Exit, Failure};
+use crate::terminal::confirm::confirm;
+use crate::terminal::print::{Printer, note};
+
+/// Delete backups, and the files that no other backup needs
+///
+/// Name the backups, or say how many to keep. Days, weeks and months are those of UTC, and count only if they have a
+/// backup. A backup with gaps, or of chosen buckets, never displaces a whole one.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("keep").multiple(true).conflicts_with("ids")))]
+pub struct ForgetArgs {
+    #[command(flatten)]
+    archive: ArchiveArgs,
+    /// The backups to delete, from `holdfast backup list`
+    #[arg(value_name = "ID", required_unless_present = "keep")]
+    ids: Vec<String>,
+    /// Keep the last N backups
+    #[arg(long, value_name = "N", group = "keep")]
+    keep_last: Option<NonZero<usize>>,
+    /// Keep the last backup of each of N days
+    #[arg(long, value_name = "N", group = "keep")]
+    keep_daily: Option<NonZero<usize>>,
+    /// Keep the last backup of each of N weeks
+    #[arg(long, value_name = "N", group = "keep")]
+    keep_weekly: Option<NonZero<usize>>,
+    /// Keep the last backup of each of N months
+    #[arg(long, value_name = "N", group = "keep")]
+    keep_monthly: Option<NonZero<usize>>,
+    /// Only show what would be deleted
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
+    let archive = args.archive.open(false).await?;
+    let catalog = archive.catalog().await?;
+    let all = Vec::from_iter(
+        catalog
+            .backups
+            .iter()
+            .map(|backup| &backup.id)
+            .chain(&catalog.unreadable),
+    );
+    if let Some(id) = args.ids.iter().find(|id| !all.contains(id)) {
+        let failure = Failure::new(
+            format!("the archive has no backup {id}"),
+            "`holdfast backup list` shows its backups",
+        );
+        return Err(failure.exit(Exit::NotFound));
+    }
+    let count = |kept: Option<NonZero<usize>>| kept.map_or(0, NonZero::get);
+    let policy = KeepPolicy {
+        last: count(args.keep_last),
+        daily: count(args.keep_daily),
+        weekly: count(args.keep_weekly),
+        monthly: count(args.keep_monthly),
+    };
+    let ids = if args.ids.is_empty() {
+        policy.surplus(&catalog.backups)
+    } else {
+        Vec::from_iter(all.iter().filter(|id| args.ids.contains(id)).map(|id| (*id).clone()))
+    };
+    let mut out = Printer::for_changes(json);
+    if !json && !ids.is_empty() {
+        let forgotten = catalog.backups.iter().filter(|backup| ids.contains(&backup.id));
+        out.lines(backup_table(forgotten), || Value::Null)?;
+        out.flush()?;
+    }
+    let (forgotten, kept) = (amount(ids.len() as u64, "backup"), all.len() - ids.len());
+    let (verb, freed_bytes) = if args.dry_run {
+        ("would forget", forget::preview(&archive, &ids).await?)
+    } else {
+        if !args.yes && !ids.is_empty() {
+            confirm(
+                &format!("this deletes {forgotten} for good, and keeps {kept}"),
+                "keep more, or name other backups",
+            )?;
+        }
+        if !json {
+            note("reading which files the other backups need");
+        }
+        ("forgot", forget::forget(&archive, &ids).await?)
+    };
+    let text = format!(
+        "{verb} {forgotten} and {} of files; {kept} kept",
+        show_bytes(freed_bytes)
+    );
+    out.line(
+        text,
+        || json!({ "forgotten": ids, "kept": kept, "bytes": freed_bytes, "dry_run": args.dry_run }),
+    )?;
+    out.finish()
+}

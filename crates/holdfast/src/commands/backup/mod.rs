@@ -1,0 +1,195 @@
+//! `backup`: makes a backup key, and creates, lists and checks backups. `holdfast-backup` does the work.
+
+mod ends;
+mod forget;
+mod output;
+pub mod restore;
+
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use holdfast_backup::check::{self, DamagedFile};
+use holdfast_backup::create::{self, BackupOptions, CreatedBackup};
+use holdfast_backup::progress::WorkProgress;
+use holdfast_backup::seal::BackupKey;
+use serde_json::{Value, json};
+
+use crate::byte_size::show_bytes;
+use crate::commands::arguments::{OrOff, bucket_name, duration_s, or_off};
+use crate::commands::connection::RestArgs;
+use crate::commands::wording::amount;
+use crate::failure::{Changes, Exit, Failure};
+use crate::terminal::print::{Printer, escape_control, print_warnings};
+use ends::{ArchiveArgs, cluster_nodes};
+use forget::ForgetArgs;
+use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};
+
+#[derive(Subcommand, Debug)]
+pub enum BackupCommand {
+    /// Make the key that seals an archive
+    Key {
+        /// The new file
+        file: PathBuf,
+    },
+    Create(Box<CreateBackupArgs>),
+    /// List the backups of an archive, oldest first
+    #[command(visible_alias = "ls")]
+    List(ArchiveArgs),
+    /// Read the whole archive, and name what is damaged. It needs no cluster, and ends with 1 after damage
+    Check {
+        #[command(flatten)]
+        archive: ArchiveArgs,
+        /// Do not read the bodies: find only files that are missing or cut short
+        #[arg(long)]
+        quick: bool,
+    },
+    Forget(ForgetArgs),
+}
+
+/// Add a backup of objects, versions, buckets, keys and roles to an archive
+///
+/// Clients may write meanwhile. Only new bodies are read, and after a kill the same command continues. It ends with 6
+/// if the backup is not whole, and names the gaps.
+#[derive(Args, Debug)]
+pub struct CreateBackupArgs {
+    #[command(flatten)]
+    archive: ArchiveArgs,
+    /// Only this bucket; may be repeated. The status of the cluster does not count such a backup
+    #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket_name)]
+    buckets: Vec<String>,
+    /// Continue an archive whose last backup is of another cluster, such as after a restore
+    #[arg(long)]
+    new_cluster: bool,
+    /// From now on, status warns when the last whole backup is older than this: 36h, 8d or off. At first it is 2d
+    #[arg(long, value_name = "TIME", value_parser = warning_age_s, conflicts_with = "buckets")]
+    warn_after: Option<OrOff<u64>>,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+fn warning_age_s(text: &str) -> Result<OrOff<u64>, String> {
+    or_off(text, |text| {
+        duration_s(text).ok_or_else(|| "write for example 36h or 8d".to_owned())
+    })
+}
+
+pub async fn run(command: BackupCommand, json: bool) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Key { file } => make_key(&file, json),
+        BackupCommand::Create(args) => create(*args, json).await,
+        BackupCommand::List(archive) => list(&archive, json).await,
+        BackupCommand::Check { archive, quick } => check(&archive, quick, json).await,
+        BackupCommand::Forget(args) => forget::run(args, json).await,
+    }
+}
+
+fn make_key(path: &Path, json: bool) -> Result<(), Failure> {
+    let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let written = created.and_then(|mut file| {
+        let written = writeln!(file, "{}", BackupKey::generate().text()).and_then(|()| file.sync_all());
+        written.inspect_err(|_| drop(std::fs::remove_file(path)))
+    });
+    let name = path.display();
+    written.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => Failure::new(
+            format!("{name} exists, and may be the only key to an archive"),
+            "use that key, or choose another name",
+        ),
+        _ => Failure::io(format!("{name} cannot be written"), &error),
+    })?;
+    let mut out = Printer::for_changes(json);
+    let text =
+        format!("{name} has a new backup key. Keep a copy somewhere else: without it, nobody can read the backups.");
+    out.line(text, || json!({ "file": name.to_string() }))?;
+    out.finish()
+}
+
+async fn create(args: CreateBackupArgs, json: bool) -> Result<(), Failure> {
+    let (nodes, archive) = (cluster_nodes(&args.rest)?, args.archive.open(true).await?);
+    let options = BackupOptions {
+        buckets: args.buckets,
+        is_new_cluster: args.new_cluster,
+        age_s_max: args.warn_after.map(|OrOff(age_s)| age_s.unwrap_or(0)),
+    };
+    let progress = WorkProgress::default();
+    let work = create::create(&archive, &nodes, &options, &progress);
+    let CreatedBackup { summary, warnings } = with_progress("backup", &progress, json, work).await?;
+    print_warnings(&warnings);
+    let (counts, mut out) = (progress.counts(), Printer::for_changes(json));
+    let (read, written) = (show_bytes(counts.bytes_read), show_bytes(counts.bytes_written));
+    let text = format!(
+        "backup {}: {}; {read} read, {written} written",
+        summary.id,
+        contents(&summary)
+    );
+    out.line(text, || {
+        let mut value = backup_json(&summary);
+        value["bodies_read"] = counts.bodies_read.into();
+        value["bytes_read"] = counts.bytes_read.into();
+        value["bytes_written"] = counts.bytes_written.into();
+        value
+    })?;
+    out.finish()?;
+    if summary.is_whole() {
+        return Ok(());
+    }
+    (summary.gaps.iter().filter(|_| !json)).for_each(|gap| note_line("gap", gap));
+    let advice =
+        "`holdfast cluster status` says what to mend; then make another backup, which reads only what is missing";
+    let failure = Failure::new(format!("the backup {} is not whole", summary.id), advice).exit(Exit::Partly);
+    Err(failure.changes(Changes::Partial("it was added, and can be restored".into())))
+}
+
+async fn list(args: &ArchiveArgs, json: bool) -> Result<(), Failure> {
+    let (catalog, mut out) = (args.open(false).await?.catalog().await?, Printer::new(json));
+    warn_of_unreadable(&catalog.unreadable);
+    if json {
+        (catalog.backups.iter()).try_for_each(|backup| out.line("", || backup_json(backup)))?;
+    } else {
+        out.lines(backup_table(&catalog.backups), || Value::Null)?;
+    }
+    out.finish()
+}
+
+async fn check(args: &ArchiveArgs, is_quick: bool, json: bool) -> Result<(), Failure> {
+    let (archive, progress) = (args.open(false).await?, WorkProgress::default());
+    let found = with_progress("check", &progress, json, check::check(&archive, is_quick, &progress)).await?;
+    print_warnings(&found.warnings);
+    let mut out = Printer::for_changes(json);
+    for file in &found.damage {
+        out.lines(damage_lines(file), || {
+            json!({
+                "file": file.file, "problem": file.problem, "backups": file.backups, "objects": file.objects,
+                "has_more_objects": file.has_more_objects,
+            })
+        })?;
+    }
+    let verdict = match (found.damage.len(), is_quick) {
+        (0, true) => "no file is missing or cut short".to_owned(),
+        (0, false) => "every byte is intact".to_owned(),
+        (count, _) => amount(count as u64, "damaged file"),
+    };
+    let (backups, packs) = (amount(found.backups, "backup"), amount(found.packs, "pack"));
+    out.line(format!("{backups}, {packs}, {}: {verdict}", show_bytes(found.bytes)), || {
+        json!({ "backups": found.backups, "packs": found.packs, "bytes": found.bytes, "damaged": found.damage.len() })
+    })?;
+    out.finish()?;
+    if found.damage.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "the archive is damaged",
+        "make a new backup, which reads what is damaged from the cluster again; then forget the damaged ones by their ids",
+    ))
+}
+
+fn damage_lines(file: &DamagedFile) -> String {
+    let mut lines = vec![file.problem.clone()];
+    lines.extend(file.backups.iter().map(|id| format!("  backup {id}")));
+    lines.extend(file.objects.iter().map(|name| format!("  object {name}")));
+    lines.extend(file.has_more_objects.then(|| "  and more objects".to_owned()));
+    Vec::from_iter(lines.iter().map(|line| escape_control(line))).join("\n")
+}
