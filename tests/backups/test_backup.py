@@ -3,9 +3,10 @@
 import base64
 import os
 import random
+import signal
 import subprocess
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -14,9 +15,10 @@ import pytest
 from archives import bucket_names, cut, damaged, end_second, flip_a_bit, inventories, photos
 from fixtures import contents
 from fixtures.cluster import until
-from fixtures.comparison import assert_holds, refusal
+from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB, put, put_many, tag_set
 from fixtures.faulty_proxy import error, proxying
+from fixtures.site import PROGRESS_S_MAX
 from tenants import Tenants
 from writers import Writers
 
@@ -253,10 +255,17 @@ def test_a_killed_backup_and_a_killed_restore_continue(site, archive, minio, new
 @one_node
 def test_a_backup_to_a_directory_survives_kills_at_any_moment(site, archive, new_site):
     several_packs(site)
-    for files in (1, 2, 3):
+
+    def pack_count():
+        return sum(len(names) for _, _, names in os.walk(archive.place / "packs"))
+
+    for more in (1, 2, 3):
+        count_before = pack_count()
         with archive.in_background("create") as process:
-            while process.poll() is None and sum(len(names) for _, _, names in os.walk(archive.place / "packs")) < files:
+            # A pause between the looks would let the backup end.
+            while process.poll() is None and pack_count() < count_before + more:
                 pass
+        assert process.returncode == -signal.SIGKILL or more > 1
         archive.run("check")
     archive.create()
     archive.run("forget", "--keep-last", "1", "--yes")
@@ -265,6 +274,80 @@ def test_a_backup_to_a_directory_survives_kills_at_any_moment(site, archive, new
     target = new_site()
     archive.restore(target)
     assert_holds(target.s3(), stored)
+
+
+@soak
+def test_a_backup_and_a_restore_outlive_the_node_that_serves_them(site, archive, minio, new_site):
+    several_packs(site)
+    target = new_site(nodes=3)
+    with proxying(minio) as proxy:
+        archive = archive.in_store(minio, proxy.url)
+        for victim, method, command in ((site, "PUT", ["create"]), (target, "GET", ["restore", "--yes"])):
+            with ExitStack() as processes:
+                with proxy.stalling(after_the_first_pack(method)) as has_stalled:
+                    process = processes.enter_context(archive.in_background(*command, at=victim))
+                    until(has_stalled.is_set)
+                    victim.kill(0)
+                assert process.wait(PROGRESS_S_MAX) == 0
+    assert_holds(target.s3(), inventories(site.s3(), "photos"))
+
+
+@soak
+@one_node
+def test_many_keys_and_many_versions_of_one_key_cross_pages(site, archive, new_site):
+    s3 = site.s3()
+    contents.versioned(s3)
+    put_many(s3, "versioned", [f"many/{number:04}" for number in range(1_100)])
+    for number in range(2_300):
+        if number == 700:
+            contents.set_versioning(s3, "versioned", "Suspended")
+            put(s3, "versioned", "many/0500")
+            contents.set_versioning(s3, "versioned", "Enabled")
+        elif number % 100 == 50:
+            s3.delete_object(Bucket="versioned", Key="many/0500")
+        else:
+            put(s3, "versioned", "many/0500")
+    archive.create()
+    put_many(s3, "versioned", ["a", "many/0500", "many/1050", "z"])
+    assert archive.create()["bodies_read"] == 4
+    target = new_site()
+    archive.restore(target)
+    assert_holds(target.s3(), inventories(s3, "versioned"))
+
+
+@soak
+@one_node
+def test_an_object_that_cannot_be_read_is_a_gap(site, archive):
+    s3 = photos(site)
+    expected, body = inventory(s3, "photos"), random.randbytes(200_000)
+    s3.put_object(Bucket="photos", Key="b-damaged", Body=body)
+    middle = body[100_000:100_032]
+    [segment] = [path for path in site.cluster.data.glob("node-0/**/segments/*.seg") if middle in path.read_bytes()]
+    with segment.open("r+b") as file:
+        file.seek(file.read().index(middle))
+        file.write(bytes([middle[0] ^ 1]))
+    [gap] = archive.create(status=NOT_WHOLE)["gaps"]
+    assert "photos/b-damaged" in gap
+    assert gap in archive.said("restore", "--bucket", "photos", "--as", "copy", status=NOT_WHOLE)
+    assert_holds(s3, {"copy": expected})
+
+
+@soak
+@one_node
+def test_a_restored_bucket_replicates_only_on_request(site, archive, minio, new_site):
+    photos(site)
+    minio.s3().create_bucket(Bucket="copy")
+    site.holdfast("remote", "set", "offsite", *minio.remote_arguments())
+    site.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/copy")
+    archive.create()
+    site.stop()
+    target = new_site()
+    assert "--activate replication" in archive.restore(target)
+    put(target.s3(), "photos", "new")
+    assert target.rest("GET", "/v1/replication")["buckets"] == []
+    archive.restore(target, "--activate", "replication")
+    target.holdfast("replication", "sync", "photos")
+    assert read(minio.s3(), "copy", "new") == read(target.s3(), "photos", "new")
 
 
 @soak

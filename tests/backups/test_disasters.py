@@ -235,7 +235,7 @@ def test_a_damaged_archive_gives_back_all_that_is_intact(site, archive, new_site
     target = new_site()
     assert "2026/damaged" in archive.said("restore", "--yes", at=target, status=1)
     assert refusal(target.cluster.s3().list_objects_v2, Bucket="photos")[0] == 503
-    target.holdfast(*archive.command("restore", "--yes", "--abandon"), check=False)
+    archive.run("restore", "--yes", "--abandon", at=target, status=6)
     assert_holds(target.s3(), intact)
 
 

@@ -61,6 +61,7 @@ class Writers:
         for writer in running:
             writer.result()
         assert self.later_writes() > len(self.clients), "nobody has written during the backup"
+        self.listed = {facts["id"]: facts for _, facts in listed_versions(self.clients[0], VERSIONED)}
 
     def later_writes(self):
         return sum(len(history) - self.counts_before[place] for place, history in self.histories.items())
@@ -78,5 +79,4 @@ class Writers:
             else:
                 [value] = restored or [("null", None)]
                 assert value in history[count - 1 :], key
-        originals = {facts["id"]: facts for _, facts in listed_versions(self.clients[0], VERSIONED)}
-        assert all(originals[facts["id"]].items() <= facts.items() for versions in found[VERSIONED].values() for facts in versions)
+        assert all(self.listed[facts["id"]].items() <= facts.items() for versions in found[VERSIONED].values() for facts in versions)
