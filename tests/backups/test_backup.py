@@ -112,8 +112,7 @@ def test_a_check_finds_damage_in_every_file(site, archive):
     files = [path for folder in ("packs", "lists", "backups") for path in archive.files(folder)]
     assert {path.relative_to(archive.place).parts[0] for path in files} == {"packs", "lists", "backups"}
     for path in files:
-        # Nothing names a summary, so a missing one equals a forgotten backup.
-        for damage in (flip_a_bit, cut) if path in archive.files("backups") else (flip_a_bit, cut, Path.unlink):
+        for damage in (flip_a_bit, cut, Path.unlink):
             with damaged(path, damage):
                 assert path.name in archive.said("check", status=FAILED), damage.__name__
     archive.run("check")
@@ -266,7 +265,7 @@ def test_a_backup_to_a_directory_survives_kills_at_any_moment(site, archive, new
             while process.poll() is None and pack_count() < count_before + more:
                 pass
         assert process.returncode == -signal.SIGKILL or more > 1
-        archive.run("check")
+        archive.run("check", status=0 if archive.ids() else NOT_FOUND)
     archive.create()
     archive.run("forget", "--keep-last", "1", "--yes")
     stored = inventories(site.s3(), "photos")

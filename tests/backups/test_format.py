@@ -43,3 +43,17 @@ def test_a_key_with_thousands_of_versions_keeps_their_order(site, archive):
     assert archive.create()["bodies_read"] == 7
     archive.restore(site, "--bucket", "history", "--as", "restored")
     assert list(listed_versions(s3, "restored")) == list(listed_versions(s3, "history"))
+
+
+@pytest.mark.soak
+@pytest.mark.cluster(nodes=1)
+def test_an_archive_does_not_back_up_itself(site, archive):
+    assert "the bucket safe" in archive.in_store(site.store()).said("create", status=2)
+
+
+@pytest.mark.soak
+@pytest.mark.cluster(nodes=1)
+def test_an_archive_begins_only_in_an_empty_directory(site, archive, work):
+    for place, cause in ((work, "backup-key"), (work / "unmounted/archive", "unmounted does not exist")):
+        assert cause in Archive(site, place).said("create", status=2)
+    assert [path.name for path in work.iterdir()] == ["backup-key"]

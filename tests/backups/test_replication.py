@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+import manual
 import pytest
 from botocore.exceptions import ClientError
 from fixtures import contents
@@ -82,7 +83,7 @@ def test_a_replica_gets_every_write_despite_an_outage_and_a_dead_node_until_it_i
         proxy.recover()
         assert assert_equal(site, replica, "photos")["last_pass"] == first_pass, "a pass has done the work of the queue"
 
-        assert replica.result("replication", "promote", "photos")["is_promoted"]
+        assert replica.result("replication", "promote", "photos", "--yes")["is_promoted"]
         put(replica.s3(), "photos", "after")
         put(site.s3(), "photos", "too-late")
         wait_for(site, lambda status: "promoted" in (status["failure"] or ""))
@@ -415,9 +416,8 @@ def test_only_a_key_that_names_the_actions_replicates_and_only_one_origin(site, 
 def test_the_manual_works_word_for_word(site, new_site):
     replica, s3 = new_site(), versioned_bucket(site)
     put(s3, "photos", "cat")
-    manual = (Path(__file__).parents[2] / "docs/operate/replication.md").read_text()
-    for at, block in zip((replica, site, replica), re.findall(r"```sh\n(.*?)```", manual, re.DOTALL), strict=True):
-        environment = at.environment(PATH=at.path_with_holdfast(), SECOND_SITE=replica.store().url)
-        subprocess.run(["bash", "-euc", block], cwd=at.work, env=environment, check=True)
+    page = (Path(__file__).parents[2] / "docs/operate/replication.md").read_text()
+    for at, block in zip((replica, site, replica), re.findall(r"```sh\n(.*?)```", page, re.DOTALL), strict=True):
+        manual.run(at, block, SECOND_SITE=replica.store().url)
     assert read(replica.s3(), "photos", "cat") == read(s3, "photos", "cat")
     put(replica.s3(), "photos", "dog")

@@ -553,6 +553,12 @@ def _(op: str, name: str) -> None:
     assert call(op, {name: "no position"}).status_code == 400 and b'"list/b/c"' in rest and b'"list/a"' not in rest
 
 
+@probe("export_versions", "key")
+def _(op: str, name: str) -> None:
+    one = call(op, {name: "list/a"}).content
+    assert call(op, {name: "k" * 1025}).status_code == 400 and b'"list/a"' in one and b'"list/b/c"' not in one
+
+
 @probe("chunks", "from limit")
 def _(op: str, name: str) -> None:
     assert [one["number"] for one in ok(op, {name: 1}, key="large")["chunks"]] == {"from": [1, 2], "limit": [0]}[name]

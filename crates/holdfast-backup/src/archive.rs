@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::{damaged, failure, split_damage};
-use crate::format::{BACKUPS, BackupSummary, DAMAGE};
+use crate::format::{BACKUPS, BackupSummary, DAMAGE, FOLDERS, RECEIPTS};
 use crate::seal::{BackupKey, TAG_BYTES, random_id};
 use crate::store::{ArchiveStore, blocking};
 
@@ -31,6 +31,7 @@ pub struct BackupArchive {
     /// The directory or URL, for people.
     pub(crate) name: String,
     pub(crate) has_marker: bool,
+    is_new: bool,
 }
 
 /// The summaries of an archive.
@@ -38,7 +39,7 @@ pub struct BackupArchive {
 pub struct BackupCatalog {
     /// Oldest first.
     pub backups: Vec<BackupSummary>,
-    /// The ids of those that are damaged.
+    /// The ids of those that are damaged or missing.
     pub unreadable: Vec<String>,
 }
 
@@ -59,6 +60,7 @@ impl BackupArchive {
         let marker = String::from_utf8_lossy(&marker);
         let archive = Self {
             has_marker: marker == marker_text(FORMAT, &key.fingerprint()),
+            is_new: false,
             store,
             key,
             name,
@@ -83,8 +85,20 @@ impl BackupArchive {
                 format!("{} holds no archive", archive.name),
                 "check the path or URL, and that the disk is mounted; `holdfast backup create` begins an archive",
             )),
-            _ => Ok(archive),
+            (true, true) => {
+                let is_own = |name: &str| FOLDERS.contains(&name) || name.starts_with(MARKER);
+                archive.store.require_unused(is_own).map(|()| Self {
+                    is_new: true,
+                    ..archive
+                })
+            }
+            (false, _) => Ok(archive),
         }
+    }
+
+    /// Whether the next backup begins the archive.
+    pub const fn is_new(&self) -> bool {
+        self.is_new
     }
 
     pub(crate) async fn ensure_marker(&self) -> Result<(), Error> {
@@ -96,15 +110,21 @@ impl BackupArchive {
     }
 
     pub async fn catalog(&self) -> Result<BackupCatalog, Error> {
-        let mut catalog = BackupCatalog::default();
-        let read = async |file: String| Ok::<_, Error>((split_damage(self.read(&file).await)?, file));
-        let mut summaries = stream::iter(self.files(BACKUPS).await?)
-            .map(read)
-            .buffered(FILES_AT_ONCE);
-        while let Some((summary, file)) = summaries.try_next().await? {
+        let (mut catalog, mut ids) = (BackupCatalog::default(), BTreeSet::new());
+        for folder in [RECEIPTS, BACKUPS] {
+            ids.extend(
+                self.files(folder)
+                    .await?
+                    .iter()
+                    .map(|file| file[folder.len() + 1..].to_owned()),
+            );
+        }
+        let read = async |id: String| Ok::<_, Error>((split_damage(self.read(&summary_file(&id)).await)?, id));
+        let mut summaries = stream::iter(ids).map(read).buffered(FILES_AT_ONCE);
+        while let Some((summary, id)) = summaries.try_next().await? {
             match summary {
                 Ok(summary) => catalog.backups.push(summary),
-                Err(_) => catalog.unreadable.push(file[BACKUPS.len() + 1..].to_owned()),
+                Err(_) => catalog.unreadable.push(id),
             }
         }
         catalog.backups.sort_by_key(|backup| backup.began_ms);
@@ -166,6 +186,11 @@ pub(crate) fn new_file(folder: &str) -> String {
 
 pub(crate) fn summary_file(id: &str) -> String {
     format!("{BACKUPS}/{id}")
+}
+
+/// An empty file that follows a summary, so that the loss of the summary shows.
+pub(crate) fn receipt_file(id: &str) -> String {
+    format!("{RECEIPTS}/{id}")
 }
 
 /// Ids of files have hex digits, and those of backups also dashes.

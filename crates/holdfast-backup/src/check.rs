@@ -143,7 +143,12 @@ async fn trace_damage(
     };
     let catalog = archive.catalog().await?;
     for id in &catalog.unreadable {
-        add(summary_file(id), &damaged(&summary_file(id), "is damaged"), id, None);
+        add(
+            summary_file(id),
+            &damaged(&summary_file(id), "is damaged or missing"),
+            id,
+            None,
+        );
     }
     visit_lists(archive, &catalog.backups, |backup, address, list| {
         let list = match list {

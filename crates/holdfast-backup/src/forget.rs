@@ -1,24 +1,26 @@
 //! Chooses the backups to keep, and deletes the others with every file that nothing names any more.
 //!
-//! **Invariant**: summaries go first, so a `forget` that is killed leaves unused files, and never a backup with holes.
+//! **Invariant**: a file goes before those that it names, so a `forget` that is killed leaves unused files, and never a backup with holes.
 //!
 //! **Weak**: a pack stays as long as one of its bodies is needed.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::{Changes, Error, ErrorKind};
 use holdfast_s3::encoding::time::iso_date;
 
-use crate::archive::{BackupArchive, FILES_AT_ONCE, is_own_name, summary_file};
+use crate::archive::{BackupArchive, FILES_AT_ONCE, is_own_name, receipt_file, summary_file};
 use crate::check::visit_lists;
 use crate::error::{failure, split_damage};
-use crate::format::{BACKUPS, BackupSummary, LISTS, NOTES, PACKS, VersionList};
+use crate::format::{BACKUPS, BackupSummary, LISTS, NOTES, PACKS, RECEIPTS, VersionList};
 use crate::lock::ArchiveLock;
 use crate::packs::pack_file;
 use crate::store::{PARTIAL_SUFFIX, StoredFile};
 
 const DAY_MS: u64 = 86_400_000;
+const DELETION_ORDER: [&str; 5] = [RECEIPTS, BACKUPS, NOTES, LISTS, PACKS];
 
 /// How many backups to keep: the last ones, and the last of each day, week and month that has one, in UTC.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -31,17 +33,23 @@ pub struct KeepPolicy {
 
 impl KeepPolicy {
     /// The ids of the backups to forget. `backups` are oldest first. No backup displaces one of other buckets, and one
-    /// with gaps displaces no whole one.
+    /// with gaps displaces no whole one. Of those after the last whole one, the largest stays, too.
     pub fn surplus(self, backups: &[BackupSummary]) -> Vec<String> {
         let mut series = BTreeMap::<_, Vec<&BackupSummary>>::new();
         for backup in backups.iter().rev() {
             let chosen = backup.buckets.iter().filter(|_| backup.is_partial);
             let names = Vec::from_iter(chosen.map(|bucket| &bucket.name));
-            series.entry(names).or_default().push(backup);
+            series.entry((backup.is_partial, names)).or_default().push(backup);
         }
         let mut kept = BTreeSet::new();
         for mut newest_first in series.into_values() {
             kept.extend(self.kept(&newest_first));
+            let with_gaps = newest_first.iter().take_while(|backup| !backup.is_whole());
+            kept.extend(
+                with_gaps
+                    .min_by_key(|backup| Reverse(backup.versions()))
+                    .map(|backup| &backup.id),
+            );
             newest_first.retain(|backup| backup.is_whole());
             kept.extend(self.kept(&newest_first));
         }
@@ -76,8 +84,8 @@ pub async fn forget(archive: &BackupArchive, ids: &[String]) -> Result<u64, Erro
             lock.confirm()?;
             archive.store.delete(file).await
         };
-        let (summaries, others): (Vec<_>, Vec<_>) = unused.iter().partition(|(file, _)| file.starts_with(BACKUPS));
-        for files in [summaries, others] {
+        for folder in DELETION_ORDER {
+            let files = unused.iter().filter(|(file, _)| file.starts_with(folder));
             let deletions = stream::iter(files).map(&delete).buffer_unordered(FILES_AT_ONCE);
             deletions.try_collect::<()>().await.map_err(|error| Error {
                 changes: Changes::Partial("some files may be deleted; the kept backups are unharmed".into()),
@@ -94,7 +102,7 @@ async fn unused_files(archive: &BackupArchive, forgotten: &[String]) -> Result<V
     let kept = || catalog.backups.iter().filter(|backup| !forgotten.contains(&backup.id));
     let mut unreadable = catalog.unreadable.iter().find(|id| !forgotten.contains(id)).cloned();
     let (mut used, mut packs) = (HashSet::new(), HashSet::new());
-    used.extend(kept().map(|backup| summary_file(&backup.id)));
+    used.extend(kept().flat_map(|backup| [summary_file(&backup.id), receipt_file(&backup.id)]));
     visit_lists(archive, kept(), |backup, address, list| match list {
         Ok(list) => {
             used.insert(address.file.clone());
@@ -119,7 +127,7 @@ async fn unused_files(archive: &BackupArchive, forgotten: &[String]) -> Result<V
     }
     used.extend(packs.iter().map(|id| pack_file(id)));
     let mut unused = Vec::new();
-    for folder in [BACKUPS, LISTS, NOTES, PACKS] {
+    for folder in DELETION_ORDER {
         let is_unused = |file: &String| is_own_name(file.trim_end_matches(PARTIAL_SUFFIX)) && !used.contains(file);
         let files = archive.store.list(folder).await?;
         unused.extend(files.into_iter().filter(|(file, _)| is_unused(file)));
@@ -173,5 +181,12 @@ mod tests {
     fn a_lesser_backup_displaces_no_whole_one() {
         let ids = "03-01T01! 03-02T01 03-03T01! 03-04T01+";
         assert_eq!(surplus([1, 0, 0, 0], ids), "03-01T01!");
+        let mut backups = ["03-01T01!", "03-02T01!", "03-03T01!"].map(backup);
+        backups[0].buckets[0].versions = 1;
+        let policy = KeepPolicy {
+            last: 1,
+            ..KeepPolicy::default()
+        };
+        assert_eq!(policy.surplus(&backups), ["03-02T01!"]);
     }
 }

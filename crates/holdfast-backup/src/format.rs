@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use holdfast_s3::model::encryption::KMS_KEY_DEFAULT;
 use holdfast_s3::portable::{PortablePart, PortableVersion};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,9 +14,11 @@ use serde_json::Value;
 pub(crate) const PACKS: &str = "packs";
 pub(crate) const LISTS: &str = "lists";
 pub(crate) const BACKUPS: &str = "backups";
+pub(crate) const RECEIPTS: &str = "receipts";
 pub(crate) const NOTES: &str = "notes";
 pub(crate) const DAMAGE: &str = "damage";
 pub(crate) const LOCKS: &str = "locks";
+pub(crate) const FOLDERS: [&str; 7] = [PACKS, LISTS, BACKUPS, RECEIPTS, NOTES, DAMAGE, LOCKS];
 
 /// One backup. It is written last, so a backup without a summary does not exist.
 #[derive(Clone, Serialize, Deserialize)]
@@ -140,6 +143,24 @@ impl PackExtent {
     pub(crate) const fn range(&self) -> Range<u64> {
         self.offset..self.offset + self.length
     }
+}
+
+/// Whether an id, as a client wrote it, stands for the encryption key of this name. It may be an alias or an ARN.
+pub(crate) fn names_key(id: &str, name: &str) -> bool {
+    id.strip_suffix(name)
+        .is_some_and(|before| before.is_empty() || before.ends_with(['/', ':']))
+}
+
+/// Whether a restore of these settings has the encryption key of this id.
+pub(crate) fn has_encryption_key(access: &Value, id: &str) -> bool {
+    let names = access["encryption_keys"]
+        .as_object()
+        .into_iter()
+        .flat_map(|keys| keys.keys());
+    names
+        .map(String::as_str)
+        .chain([KMS_KEY_DEFAULT])
+        .any(|name| names_key(id, name))
 }
 
 /// How messages name a version.

@@ -152,6 +152,15 @@ impl<'a> ArchiveLock<'a> {
     }
 }
 
+/// Whether an object of the cluster is a lock of this process, which means that the archive lies in that cluster.
+pub(crate) fn is_own_lock(key: &str) -> bool {
+    let is_own = |holder: LockHolder| {
+        let own = LockHolder::this_process();
+        (holder.pid, holder.machine) == (own.pid, own.machine)
+    };
+    key.rsplit('/').nth(1) == Some(LOCKS) && LockHolder::parse(key).is_some_and(is_own)
+}
+
 fn now_ms() -> u64 {
     jiff::Timestamp::now().as_millisecond().unsigned_abs()
 }

@@ -23,17 +23,19 @@ pub struct ClusterNodes {
     turn: AtomicUsize,
     /// Until then a failure is more likely a wrong address than a restart, and is reported without a backoff.
     has_answered: AtomicBool,
+    on_retry: fn(&Error),
 }
 
 impl ClusterNodes {
-    /// Takes one client without a timeout for each endpoint, and at least one.
-    pub fn new(clients: Vec<RestClient>) -> Self {
+    /// Takes one client without a timeout for each endpoint, and at least one. `on_retry` is told why a backoff begins.
+    pub fn new(clients: Vec<RestClient>, on_retry: fn(&Error)) -> Self {
         assert!(!clients.is_empty(), "a cluster has an endpoint");
         Self {
             failed_at: Mutex::new(vec![None; clients.len()]),
             clients,
             turn: AtomicUsize::new(0),
             has_answered: AtomicBool::new(false),
+            on_retry,
         }
     }
 
@@ -92,7 +94,10 @@ impl<'a> NodeAttempts<'a> {
             return Ok(());
         };
         let has_answered = self.nodes.has_answered.load(Ordering::Relaxed);
-        let pause_s = BACKOFF_S.get(round).filter(|_| has_answered).ok_or(error)?;
+        let Some(pause_s) = BACKOFF_S.get(round).filter(|_| has_answered) else {
+            return Err(error);
+        };
+        (self.nodes.on_retry)(&error);
         tokio::time::sleep(Duration::from_secs(*pause_s)).await;
         Ok(())
     }

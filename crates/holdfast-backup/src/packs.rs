@@ -2,7 +2,8 @@
 //! read any range, and so that a flipped bit costs only the bodies in its block.
 
 use std::collections::HashMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_client::Error;
@@ -20,8 +21,9 @@ pub(crate) const SEALED_BLOCK_BYTES: u64 = BLOCK_BYTES + TAG_BYTES as u64;
 const PACK_BYTES_MAX: u64 = 16 << 20;
 /// Reading this much in vain is cheaper than another request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
-/// A read takes no further extent beyond this length.
-const SPAN_BYTES_MAX: u64 = 4 << 20;
+/// The bounds of one read of a restore. A node waits only 30 s for the next byte, so reads grow only while they are quick.
+const SPAN_BYTES: RangeInclusive<u64> = (128 << 10)..=(4 << 20);
+const QUICK_READ: Duration = Duration::from_secs(2);
 
 /// Two digits make a folder, because some file systems are slow with a million files in one.
 pub(crate) fn pack_file(id: &str) -> String {
@@ -155,18 +157,21 @@ impl PackSpan {
         })
     }
 
-    fn covers(&self, extent: &PackExtent) -> bool {
-        let blocks = blocks_of(&extent.range());
-        self.pack == extent.pack && self.blocks.start <= blocks.start && blocks.end <= self.blocks.end
+    /// The bytes of a pack that it holds.
+    const fn range(&self) -> Range<u64> {
+        self.blocks.start * BLOCK_BYTES..self.blocks.end * BLOCK_BYTES
     }
 
-    fn bytes_of(&self, extent: &PackExtent) -> Result<Bytes, Error> {
-        let blocks = blocks_of(&extent.range());
-        if self.bad_blocks.iter().any(|number| blocks.contains(number)) {
+    /// As many of these bytes as it holds, from their beginning.
+    fn bytes_of(&self, wanted: &Range<u64>) -> Result<Bytes, Error> {
+        let Range { start, end } = self.range();
+        let held = wanted.start..wanted.end.min(end);
+        if self.bad_blocks.iter().any(|number| blocks_of(&held).contains(number)) {
             return Err(self.damage.clone());
         }
-        let start = (extent.offset - self.blocks.start * BLOCK_BYTES) as usize;
-        Ok(self.content.slice(start..start + extent.length as usize))
+        Ok(self
+            .content
+            .slice((held.start - start) as usize..(held.end - start) as usize))
     }
 }
 
@@ -175,30 +180,46 @@ pub(crate) struct PackReader<'a> {
     archive: &'a BackupArchive,
     extents: Vec<&'a PackExtent>,
     span: Option<PackSpan>,
+    span_bytes: u64,
 }
 
 impl<'a> PackReader<'a> {
     pub(crate) const fn new(archive: &'a BackupArchive, extents: Vec<&'a PackExtent>) -> Self {
-        let span = None;
-        Self { archive, extents, span }
+        Self {
+            archive,
+            extents,
+            span: None,
+            span_bytes: *SPAN_BYTES.start(),
+        }
     }
 
-    pub(crate) async fn read(&mut self, index: usize) -> Result<Bytes, Error> {
+    /// Reads some bytes of an extent, after the first `done_bytes`.
+    pub(crate) async fn read(&mut self, index: usize, done_bytes: u64) -> Result<Bytes, Error> {
         let extent = self.extents[index];
-        if let Some(span) = self.span.as_ref().filter(|span| span.covers(extent)) {
-            return span.bytes_of(extent);
+        let wanted = extent.offset + done_bytes..extent.range().end;
+        let is_held = |span: &&PackSpan| span.pack == extent.pack && span.range().contains(&wanted.start);
+        if let Some(span) = self.span.as_ref().filter(is_held) {
+            return span.bytes_of(&wanted);
         }
         self.span = None;
-        let mut range = extent.range();
+        let mut range = wanted.start..wanted.end.min(wanted.start + self.span_bytes);
         for next in self.extents[index + 1..].iter().take_while(|it| it.pack == extent.pack) {
             let joined = range.start.min(next.offset)..range.end.max(next.range().end);
             let allowed_bytes = range.end - range.start + next.length + GAP_BYTES_MAX;
-            if joined.end - joined.start > allowed_bytes.min(SPAN_BYTES_MAX) {
+            if joined.end - joined.start > allowed_bytes.min(self.span_bytes) {
                 break;
             }
             range = joined;
         }
+        let began = Instant::now();
         let span = PackSpan::read(self.archive, &extent.pack, blocks_of(&range)).await?;
-        self.span.insert(span).bytes_of(extent)
+        let read_bytes = range.end - range.start;
+        let next_bytes = if began.elapsed() < QUICK_READ {
+            self.span_bytes.max(4 * read_bytes)
+        } else {
+            read_bytes / 2
+        };
+        self.span_bytes = next_bytes.clamp(*SPAN_BYTES.start(), *SPAN_BYTES.end());
+        self.span.insert(span).bytes_of(&wanted)
     }
 }

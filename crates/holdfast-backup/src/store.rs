@@ -34,19 +34,41 @@ pub struct ArchiveBucket {
     root: HfUri,
     /// Until then a failure is more likely a wrong address than an outage, and is reported without a backoff.
     has_answered: AtomicBool,
+    on_retry: fn(&Error),
 }
 
 /// A file's name from the root of the archive, and its length.
 pub(crate) type StoredFile = (String, u64);
 
 impl ArchiveStore {
-    pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str) -> Self {
+    /// `on_retry` is told why a backoff begins.
+    pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str, on_retry: fn(&Error)) -> Self {
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
         Self::Bucket(Box::new(ArchiveBucket {
             s3,
             root: HfUri::new(bucket, String::from_iter(folders.flat_map(|folder| [folder, "/"]))),
             has_answered: AtomicBool::new(false),
+            on_retry,
         }))
+    }
+
+    /// Refuses to begin an archive in a directory that has other files, or whose parent is missing.
+    pub(crate) fn require_unused(&self, is_own: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let Self::Directory(root) = self else { return Ok(()) };
+        let refuse = |what: String, advice| Err(failure(ErrorKind::Usage, what, advice));
+        if let Some(parent) = root.parent().filter(|parent| !parent.is_dir()) {
+            let advice = "check the path and that the disk is mounted, or create that directory";
+            return refuse(format!("the directory {} does not exist", parent.display()), advice);
+        }
+        let entries = fs::read_dir(root).into_iter().flatten().flatten();
+        let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        match names.find(|name| !is_own(name) && !name.starts_with('.') && name != "lost+found") {
+            Some(name) => refuse(
+                format!("{} holds no archive, but other files, such as {name}", root.display()),
+                "check the path; a new archive needs a directory that is empty or does not exist yet",
+            ),
+            None => Ok(()),
+        }
     }
 
     pub(crate) async fn put(&self, name: &str, content: Bytes) -> Result<(), Error> {
@@ -161,6 +183,9 @@ impl ArchiveBucket {
             };
             match pauses_s.next() {
                 Some(pause_s) if pause_s == 0 || self.has_answered.load(Ordering::Relaxed) => {
+                    if pause_s > 0 {
+                        (self.on_retry)(&error);
+                    }
                     tokio::time::sleep(Duration::from_secs(pause_s)).await;
                 }
                 _ => return Err(with_own_advice(error)),
@@ -172,6 +197,7 @@ impl ArchiveBucket {
 /// The S3 client's advice is about remotes, but an archive has settings of its own.
 fn with_own_advice(error: Error) -> Error {
     let advice = match &error.advice {
+        advice if advice.starts_with("give the remote the URL") => "give the URL of the archive the store's S3 port",
         advice if !advice.contains("holdfast ") => return error,
         advice if advice.contains("--region") => "set HOLDFAST_ARCHIVE_REGION to the region of the bucket",
         advice if advice.contains("--ca") => {
@@ -193,9 +219,6 @@ fn unwritable(path: &Path, error: &io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             failure.with_advice("make room on that disk, for example with `holdfast backup forget`, and try again")
-        }
-        io::ErrorKind::NotFound => {
-            failure.with_advice("check that the disk is mounted, and create the parent directory")
         }
         _ => failure,
     }

@@ -33,6 +33,9 @@ pub(crate) struct ExportQuery {
     /// The `next` of the previous page's end frame
     #[param(nullable = false)]
     after: Option<String>,
+    /// Lists only the versions of this key
+    #[param(nullable = false)]
+    key: Option<String>,
 }
 
 /// The name must be one that clients can use, so that no request reaches a hidden bucket.
@@ -65,10 +68,14 @@ pub(crate) async fn export_versions(
     State(app): App,
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
-    Query(ExportQuery { after }): Query<ExportQuery>,
+    Query(ExportQuery { after, key }): Query<ExportQuery>,
 ) -> ApiResult<Response> {
     let bucket = open_bucket(&app.backend, &caller, &bucket).await?;
-    let page = export::page(&app.backend, &bucket, "", &after.unwrap_or_default()).await?;
+    let after = after.unwrap_or_default();
+    let page = match key {
+        Some(key) => export::page_of_key(&app.backend, &bucket, &key, &after).await?,
+        None => export::page(&app.backend, &bucket, "", &after).await?,
+    };
     Ok(streamed(stream::iter(page.into_frames())))
 }
 

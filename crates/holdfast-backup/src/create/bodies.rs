@@ -21,8 +21,9 @@ pub(super) const REQUESTS_AT_ONCE: usize = 4;
 pub(super) const NO_SUCH_BUCKET: &str = "no_such_bucket";
 /// A body counts as unreadable after a node has said so this often.
 const READS_MAX: u8 = 3;
-/// Reading fewer bytes again costs less than a note.
+/// Reading fewer bytes and versions again costs less than a note.
 const NOTED_BYTES_MIN: u64 = 1 << 20;
+const NOTED_VERSIONS_MIN: usize = 100;
 
 pub(super) struct BodyCopier<'a> {
     pub(super) archive: &'a BackupArchive,
@@ -90,7 +91,8 @@ impl<'a> BodyCopier<'a> {
             }
         }
         copy.packs.flush().await?;
-        if versions.iter().map(|version| version.size).sum::<u64>() >= NOTED_BYTES_MIN {
+        let bytes: u64 = versions.iter().map(|version| version.size).sum();
+        if bytes >= NOTED_BYTES_MIN || versions.len() >= NOTED_VERSIONS_MIN {
             self.write_note(bucket, &copy.outcomes).await?;
         }
         Ok(copy.outcomes)

@@ -3,33 +3,36 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 
-use futures_util::future::try_join_all;
 use futures_util::{TryStreamExt, stream};
-use holdfast_client::Error;
 use holdfast_client::types::backups::BackupBucket;
+use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::portable::{PortableEncryption, PortableVersion, VERSIONS_PER_REQUEST_MAX};
 
-use super::bodies::{BodyCopier, CopiedBody, NO_SUCH_BUCKET, REQUESTS_AT_ONCE};
+use super::bodies::{BodyCopier, NO_SUCH_BUCKET, REQUESTS_AT_ONCE};
 use super::earlier::BucketBodies;
-use crate::archive::new_file;
-use crate::error::is_transient;
-use crate::format::{LISTS, SavedBucket, SavedPart, SavedVersion, VersionList, version_name};
+use super::page::{ListedPage, save_page};
+use crate::error::{failure, is_transient};
+use crate::format::{SavedBucket, SavedVersion, VersionList};
+use crate::lock::is_own_lock;
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 
-/// The bodies of one request, unless a single one is longer. A kill loses at most these.
-const REQUEST_BYTES_MAX: u64 = 64 << 20;
 /// The summary names this many gaps of a bucket, and counts the others.
 const GAPS_NAMED_MAX: usize = 20;
 
-/// The versions of one list, each with its parts if the archive has them already.
-type ListedPage = Vec<(PortableVersion, Option<Vec<SavedPart>>)>;
+#[derive(Default)]
+pub(super) struct BucketOutcome {
+    /// `None`: it was deleted meanwhile.
+    pub(super) bucket: Option<SavedBucket>,
+    pub(super) gaps: Vec<String>,
+    /// Its listing has failed before the end.
+    pub(super) is_cut_short: bool,
+}
 
-/// Returns the bucket, unless it was deleted meanwhile, and its gaps.
 pub(super) async fn save(
     copier: &BodyCopier<'_>,
     listed: &BackupBucket,
     earlier: BucketBodies<'_>,
-) -> Result<(Option<SavedBucket>, Vec<String>), Error> {
+) -> Result<BucketOutcome, Error> {
     let name = listed.name.as_str();
     copier.progress.update(|counts| name.clone_into(&mut counts.bucket));
     let mut listing = BucketListing {
@@ -39,14 +42,16 @@ pub(super) async fn save(
         after: Some(String::new()),
         held_back: Vec::new(),
         gaps: listed.gap.iter().cloned().collect(),
+        split_key: None,
         is_deleted: false,
+        is_cut_short: false,
     };
     let mut bucket = SavedBucket {
         name: name.to_owned(),
         definition: listed.definition.clone(),
         ..SavedBucket::default()
     };
-    let (mut unreadable, mut unreadable_count) = (Vec::new(), 0);
+    let (mut of_versions, mut gap_count) = (Vec::new(), 0);
     {
         let pages = stream::try_unfold(&mut listing, async |listing| {
             Ok(listing.next().await?.map(|page| (page, listing)))
@@ -59,22 +64,23 @@ pub(super) async fn save(
         while let Some((list, file, failures)) = lists.try_next().await? {
             count_versions(&mut bucket, &list);
             bucket.lists.extend(list.address(file));
-            unreadable_count += failures.len();
-            unreadable.extend(failures);
-            unreadable.truncate(GAPS_NAMED_MAX);
+            gap_count += failures.len();
+            of_versions.extend(failures);
+            of_versions.truncate(GAPS_NAMED_MAX);
         }
     }
     if listing.is_deleted {
-        return Ok((None, Vec::new()));
+        return Ok(BucketOutcome::default());
     }
-    let unnamed = unreadable_count - unreadable.len();
-    let more = (unnamed > 0).then(|| format!("{unnamed} more versions cannot be read"));
+    let unnamed = gap_count - of_versions.len();
+    let more = (unnamed > 0).then(|| format!("{unnamed} more gaps"));
     let of_bucket = |gap| format!("{name}: {gap}");
     let gaps = listing.gaps.into_iter().take(GAPS_NAMED_MAX).map(of_bucket);
-    Ok((
-        Some(bucket),
-        gaps.chain(unreadable).chain(more.map(of_bucket)).collect(),
-    ))
+    Ok(BucketOutcome {
+        bucket: Some(bucket),
+        gaps: gaps.chain(of_versions).chain(more.map(of_bucket)).collect(),
+        is_cut_short: listing.is_cut_short,
+    })
 }
 
 fn count_versions(bucket: &mut SavedBucket, list: &VersionList) {
@@ -96,7 +102,10 @@ struct BucketListing<'a> {
     /// The versions of the last key so far. They wait for its others, so that a restore finds them in one list.
     held_back: Vec<PortableVersion>,
     gaps: BTreeSet<String>,
+    /// The key that the previous list has left unfinished.
+    split_key: Option<String>,
     is_deleted: bool,
+    is_cut_short: bool,
 }
 
 impl BucketListing<'_> {
@@ -104,9 +113,19 @@ impl BucketListing<'_> {
         while let Some(after) = self.after.take() {
             let mut versions = std::mem::take(&mut self.held_back);
             let page = (self.nodes).ask(ANSWER_TIMEOUT, async |node| {
-                node.export_versions(self.bucket, &after).await
+                node.export_versions(self.bucket, None, &after).await
             });
             match page.await {
+                Ok((page, _)) if page.iter().any(|version| is_own_lock(&version.key)) => {
+                    return Err(failure(
+                        ErrorKind::Usage,
+                        format!(
+                            "the archive lies in the bucket {} of the cluster that it backs up",
+                            self.bucket
+                        ),
+                        "choose a directory or another store, because this archive would be lost with the cluster",
+                    ));
+                }
                 Ok((page, end)) => {
                     versions.extend(page);
                     self.gaps.extend(end.gaps);
@@ -117,6 +136,7 @@ impl BucketListing<'_> {
                 Err(error) if is_transient(&error) => {
                     let from = versions.last().map(|last| format!(" after {}", last.key));
                     let from = from.unwrap_or_default();
+                    self.is_cut_short = true;
                     self.gaps.insert(format!("its keys{from} cannot be listed: {error}"));
                 }
                 Err(error) => return Err(error),
@@ -125,63 +145,20 @@ impl BucketListing<'_> {
                 .chunk_by(|a, b| a.key == b.key)
                 .next_back()
                 .map_or(0, <[_]>::len);
-            if self.after.is_some() && of_last_key < VERSIONS_PER_REQUEST_MAX {
+            let is_split = self.after.is_some() && of_last_key >= VERSIONS_PER_REQUEST_MAX;
+            if self.after.is_some() && !is_split {
                 self.held_back = versions.split_off(versions.len() - of_last_key);
             }
             if !versions.is_empty() {
                 let parts = self.earlier.find(&versions).await?;
-                return Ok(Some(versions.into_iter().zip(parts).collect()));
+                let unfinished = versions.last().filter(|_| is_split).map(|last| last.key.clone());
+                let continued = std::mem::replace(&mut self.split_key, unfinished.clone());
+                return Ok(Some(ListedPage {
+                    versions: versions.into_iter().zip(parts).collect(),
+                    split_keys: continued.into_iter().chain(unfinished).collect(),
+                }));
             }
         }
         Ok(None)
     }
-}
-
-/// Copies the bodies that the archive lacks, and writes the list. Returns it, its file, and the versions that are unreadable.
-async fn save_page(
-    copier: &BodyCopier<'_>,
-    bucket: &str,
-    page: ListedPage,
-) -> Result<(VersionList, String, Vec<String>), Error> {
-    let (mut requests, mut request_bytes, mut present_bytes) = (Vec::<Vec<_>>::new(), 0, 0);
-    for (version, parts) in &page {
-        if parts.is_some() {
-            present_bytes += version.size;
-            continue;
-        }
-        request_bytes += version.size;
-        match requests.last_mut() {
-            Some(last) if last.len() < VERSIONS_PER_REQUEST_MAX && request_bytes <= REQUEST_BYTES_MAX => {
-                last.push(version)
-            }
-            _ => {
-                requests.push(vec![version]);
-                request_bytes = version.size;
-            }
-        }
-    }
-    copier.progress.update(|counts| counts.bytes += present_bytes);
-    let copied = try_join_all(requests.iter().map(|wanted| copier.copy(bucket, wanted))).await?;
-    copier.progress.update(|counts| counts.versions += page.len() as u64);
-    let (mut copied, mut versions, mut failures) = (copied.into_iter().flatten(), Vec::new(), Vec::new());
-    for (version, parts) in page {
-        if let Some(parts) = parts {
-            versions.push(SavedVersion { version, parts });
-            continue;
-        }
-        match copied.next().expect("each wanted version has an outcome") {
-            CopiedBody::Saved(saved) => versions.push(*saved),
-            CopiedBody::Gone => {}
-            CopiedBody::Unreadable(why) => {
-                failures.push(format!("{} cannot be read: {why}", version_name(bucket, &version)));
-            }
-        }
-    }
-    let (bucket, file) = (bucket.to_owned(), new_file(LISTS));
-    let list = VersionList { bucket, versions };
-    if !list.versions.is_empty() {
-        let written = copier.archive.write(&file, &list).await?;
-        copier.progress.update(|counts| counts.bytes_written += written);
-    }
-    Ok((list, file, failures))
 }

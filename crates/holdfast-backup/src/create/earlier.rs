@@ -2,19 +2,23 @@
 //!
 //! Lists are sorted like the cluster's listing, so only those whose keys overlap the present page are read.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::Error;
-use holdfast_s3::portable::PortableVersion;
+use holdfast_s3::portable::{PortableEncryption, PortableVersion};
+use serde_json::Value;
 
 use crate::archive::{BackupArchive, FILES_AT_ONCE};
 use crate::error::split_damage;
-use crate::format::{BackupSummary, ListAddress, NOTES, SavedPart, SavedVersion, VersionList};
+use crate::format::{BackupSummary, ListAddress, NOTES, SavedPart, SavedVersion, VersionList, has_encryption_key};
 use crate::packs::{SEALED_BLOCK_BYTES, blocks_of, stored_packs};
 
 pub(super) struct EarlierBodies<'a> {
     archive: &'a BackupArchive,
+    /// The cluster's present keys, roles and the like.
+    access: &'a Value,
     /// Oldest first.
     backups: Vec<BackupSummary>,
     /// By bucket.
@@ -24,7 +28,7 @@ pub(super) struct EarlierBodies<'a> {
 }
 
 impl<'a> EarlierBodies<'a> {
-    pub(super) async fn load(archive: &'a BackupArchive) -> Result<Self, Error> {
+    pub(super) async fn load(archive: &'a BackupArchive, access: &'a Value) -> Result<Self, Error> {
         let mut packs = stored_packs(archive).await?;
         for id in archive.damaged_packs().await? {
             packs.remove(&id);
@@ -41,6 +45,7 @@ impl<'a> EarlierBodies<'a> {
         }
         Ok(Self {
             archive,
+            access,
             backups: archive.catalog().await?.backups,
             notes,
             packs,
@@ -53,10 +58,20 @@ impl<'a> EarlierBodies<'a> {
 
     pub(super) fn of_bucket(&self, name: &str) -> BucketBodies<'_> {
         let having = || self.backups.iter().rev().filter(|backup| backup.bucket(name).is_some());
-        // The last whole backup has what a later one lacks because of a gap.
-        let last = having().next().filter(|backup| !backup.is_whole());
-        let backups = last.into_iter().chain(having().find(|backup| backup.is_whole()));
+        // Backups with gaps may lack what the last whole one has, and of those the last may lack most.
+        let with_gaps = having().take_while(|backup| !backup.is_whole());
+        let largest = with_gaps
+            .clone()
+            .min_by_key(|backup| Reverse(backup.bucket(name).map(|bucket| bucket.versions)));
+        let mut backups = Vec::from_iter(
+            with_gaps
+                .take(1)
+                .chain(largest)
+                .chain(having().find(|backup| backup.is_whole())),
+        );
+        backups.dedup_by_key(|backup| backup.id.clone());
         let saved = backups
+            .into_iter()
             .filter_map(|backup| backup.bucket(name))
             .flat_map(|bucket| &bucket.lists);
         let mut ahead = Vec::from_iter(saved.chain(self.notes.get(name).into_iter().flatten()));
@@ -69,10 +84,9 @@ impl<'a> EarlierBodies<'a> {
         }
     }
 
-    /// Deletes the notes that this backup has made superfluous.
-    pub(super) async fn delete_notes(&self, summary: &BackupSummary) -> Result<(), Error> {
-        let of_others =
-            (self.notes.iter()).filter(|(bucket, _)| summary.is_partial && summary.bucket(bucket).is_none());
+    /// Deletes all notes, but for those of buckets that a later backup may continue.
+    pub(super) async fn delete_notes(&self, is_unfinished: impl Fn(&String) -> bool) -> Result<(), Error> {
+        let of_others = self.notes.iter().filter(|(bucket, _)| is_unfinished(bucket));
         let kept = HashSet::<&String>::from_iter(of_others.flat_map(|(_, notes)| notes).map(|it| &it.file));
         let files = self.archive.files(NOTES).await?;
         let deletions = files.iter().filter(|file| !kept.contains(file));
@@ -80,7 +94,13 @@ impl<'a> EarlierBodies<'a> {
         deletions.buffer_unordered(FILES_AT_ONCE).try_collect().await
     }
 
-    fn has_packs_of(&self, saved: &SavedVersion) -> bool {
+    /// A body whose encryption key has been deleted must not live on in new backups.
+    fn can_reuse(&self, saved: &SavedVersion) -> bool {
+        if let Some(PortableEncryption::NamedKey { id, .. }) = &saved.version.encryption
+            && !has_encryption_key(self.access, id)
+        {
+            return false;
+        }
         saved.extents().all(|extent| {
             let needed_bytes = blocks_of(&extent.range()).end * SEALED_BLOCK_BYTES;
             self.packs
@@ -129,7 +149,7 @@ impl BucketBodies<'_> {
             for saved in &versions {
                 if let Some(&index) = wanted.get(&identity(&saved.version))
                     && saved.version.has_body_of(&page[index])
-                    && self.earlier.has_packs_of(saved)
+                    && self.earlier.can_reuse(saved)
                 {
                     found[index] = Some(saved.parts.clone());
                     wanted.remove(&identity(&saved.version));
@@ -142,6 +162,6 @@ impl BucketBodies<'_> {
 }
 
 /// What tells the writes of a bucket apart.
-fn identity(version: &PortableVersion) -> [String; 3] {
+pub(super) fn identity(version: &PortableVersion) -> [String; 3] {
     [version.key.clone(), version.id.clone(), version.stamp.clone()]
 }

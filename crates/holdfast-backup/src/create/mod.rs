@@ -6,6 +6,7 @@
 mod bodies;
 mod bucket;
 mod earlier;
+mod page;
 
 use std::time::Instant;
 
@@ -13,9 +14,9 @@ use holdfast_client::types::backups::{BackupBucket, BackupReport, BackupSettings
 use holdfast_client::{Changes, Error, ErrorKind};
 use holdfast_s3::encoding::time::amz_date;
 
-use crate::archive::{BackupArchive, summary_file};
+use crate::archive::{BackupArchive, receipt_file, summary_file};
 use crate::error::failure;
-use crate::format::{BackupSummary, SavedBucket};
+use crate::format::{BackupSummary, SavedBucket, has_encryption_key};
 use crate::lock::ArchiveLock;
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 use crate::progress::WorkProgress;
@@ -52,17 +53,19 @@ pub async fn create(
     });
     let summary = ArchiveLock::hold(archive, async |lock| {
         archive.ensure_marker().await?;
-        let earlier = EarlierBodies::load(archive).await?;
+        let earlier = EarlierBodies::load(archive, &settings.access).await?;
         if !options.is_new_cluster {
             require_same_cluster(archive, earlier.last_backup(), &settings)?;
         }
         let mut summary = empty_summary(&settings, options);
         let copier = BodyCopier::new(archive, nodes, progress);
+        let mut cut_short = Vec::new();
         let save_all = async {
             for listed in &buckets {
-                let (saved, gaps) = bucket::save(&copier, listed, earlier.of_bucket(&listed.name)).await?;
-                summary.buckets.extend(saved);
-                summary.gaps.extend(gaps);
+                let saved = bucket::save(&copier, listed, earlier.of_bucket(&listed.name)).await?;
+                summary.buckets.extend(saved.bucket);
+                summary.gaps.extend(saved.gaps);
+                cut_short.extend(saved.is_cut_short.then_some(&listed.name));
             }
             update_settings(&mut summary, read_settings(nodes).await?);
             summary.ended_ms += began.elapsed().as_millis() as u64;
@@ -77,7 +80,18 @@ pub async fn create(
         })?;
         progress.update(|counts| counts.bytes_written += written);
         // A note that stays only delays the deletion of its packs until the next backup.
-        let _ = earlier.delete_notes(&summary).await;
+        let is_left_out = |bucket: &String| summary.is_partial && summary.bucket(bucket).is_none();
+        let _ = earlier
+            .delete_notes(|bucket| is_left_out(bucket) || cut_short.contains(&bucket))
+            .await;
+        archive
+            .store
+            .put(&receipt_file(&summary.id), Vec::new().into())
+            .await
+            .map_err(|error| Error {
+                changes: Changes::Partial(format!("the backup {} was added, and can be restored", summary.id)),
+                ..error
+            })?;
         Ok(summary)
     })
     .await?;
@@ -136,7 +150,21 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
 fn update_settings(summary: &mut BackupSummary, settings: BackupSettings) {
     summary.access = settings.access;
     summary.gaps.extend(settings.gaps);
-    for SavedBucket { name, definition, .. } in &mut summary.buckets {
+    for SavedBucket {
+        name,
+        definition,
+        encryption_keys,
+        ..
+    } in &mut summary.buckets
+    {
+        for id in encryption_keys
+            .iter()
+            .filter(|id| !has_encryption_key(&summary.access, id))
+        {
+            summary
+                .gaps
+                .push(format!("{name}: its encryption key {id} was deleted during the backup"));
+        }
         let Some(now) = settings.buckets.iter().find(|bucket| bucket.name == *name) else {
             continue;
         };

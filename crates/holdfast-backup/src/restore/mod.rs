@@ -14,7 +14,7 @@ use holdfast_s3::encoding::time::iso_date;
 
 use crate::archive::{BackupArchive, BackupCatalog};
 use crate::error::failure;
-use crate::format::{BackupSummary, SavedBucket};
+use crate::format::{BackupSummary, SavedBucket, names_key};
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 use crate::progress::WorkProgress;
 pub use bucket::UnrestoredVersions;
@@ -148,9 +148,8 @@ async fn finish(nodes: &ClusterNodes, bucket: &str, abandon: bool) -> Result<Res
     Ok(answer.await?.into_typed())
 }
 
-/// Versions and configurations may name a key by an ARN that ends in its name.
 fn uses_key(bucket: &SavedBucket, name: &str) -> bool {
     let default = bucket.definition["configurations"]["encryption"].as_str();
-    bucket.encryption_keys.iter().any(|id| id.ends_with(name))
+    bucket.encryption_keys.iter().any(|id| names_key(id, name))
         || default.is_some_and(|xml| xml.contains(&format!("{name}<")))
 }

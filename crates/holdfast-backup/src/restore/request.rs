@@ -143,7 +143,7 @@ impl VersionSender<'_> {
         let body = stream::poll_fn(move |context| queue.poll_recv(context));
         let mut answer = pin!(node.restore_versions(self.bucket, body));
         let receipts = tokio::select! {
-            receipts = &mut answer => receipts,
+            receipts = &mut answer => receipts.map_err(retry_if_stalled),
             written = self.write_frames(offers, FrameSink { pieces, buffer: BytesMut::new() }) => {
                 written?;
                 // The node may still have to commit all the versions.
@@ -169,21 +169,24 @@ impl VersionSender<'_> {
             next_extent += offer.parts().iter().map(|part| part.extents.len()).sum::<usize>();
             'body: for part in offer.parts() {
                 sink.send(VersionFrame::Part(part.part.clone())).await?;
-                for _ in &part.extents {
-                    let mut data = match split_damage(packs.read(index).await).map_err(SendFailure::Archive)? {
-                        Ok(data) => data,
-                        Err(damage) => {
-                            sink.send(VersionFrame::Failed(damage.message.clone())).await?;
-                            offer.failure = Some(damage.message);
-                            break 'body;
-                        }
-                    };
-                    index += 1;
-                    while !data.is_empty() {
-                        let piece = data.split_to(data.len().min(DATA_BYTES_MAX / 4));
-                        self.count(offer, piece.len() as u64);
-                        sink.send(VersionFrame::Data(piece)).await?;
+                for extent in &part.extents {
+                    let mut done_bytes = 0;
+                    while done_bytes < extent.length {
+                        let read = split_damage(packs.read(index, done_bytes).await);
+                        let mut data = match read.map_err(SendFailure::Archive)? {
+                            Ok(data) => data,
+                            Err(damage) => {
+                                sink.send(VersionFrame::Failed(damage.message.clone())).await?;
+                                offer.failure = Some(damage.message);
+                                break 'body;
+                            }
+                        };
+                        data.truncate(DATA_BYTES_MAX / 4);
+                        done_bytes += data.len() as u64;
+                        self.count(offer, data.len() as u64);
+                        sink.send(VersionFrame::Data(data)).await?;
                     }
+                    index += 1;
                 }
                 sink.send(VersionFrame::PartEnd(from_hex(&part.hash).unwrap_or_default()))
                     .await?;
@@ -192,6 +195,14 @@ impl VersionSender<'_> {
         sink.send(VersionFrame::End(StreamEnd::default())).await?;
         sink.flush().await
     }
+}
+
+/// A node ends a request whose body pauses, as it does while the store of the archive is away.
+fn retry_if_stalled(error: Error) -> Error {
+    if !error.has_code("bad_request") && !error.has_code("stalled") {
+        return error;
+    }
+    unavailable(error.message).with_advice("check the store of the archive, and run the command again, which continues")
 }
 
 impl<'a> OfferedVersion<'a> {

@@ -13,6 +13,7 @@ use holdfast_s3::portable::{PortableVersion, StreamEnd, VersionFrame};
 
 use super::describe::{describe, exported_siblings, gap_in_words};
 pub use super::export_bodies::{bodies, read_wanted};
+use super::receive_checks::check_address;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::listing::{
@@ -59,6 +60,7 @@ pub async fn page(backend: &Backend, bucket: &Bucket, prefix: &str, after: &str)
 
 /// A page of the versions of one key. An empty `after` begins with the newest.
 pub async fn page_of_key(backend: &Backend, bucket: &Bucket, key: &str, after: &str) -> BackendResult<ExportedPage> {
+    check_address(key, "null", "")?;
     if !bucket.settings.versioning.has_versions() {
         let (got, gap) = RecordRef::new(backend, bucket, key)
             .read_whole(WantedBodies::None)

@@ -92,7 +92,7 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
     }
     if !remotes::exists(&backend.client, &rules.remote).await? {
         let message = format!(
-            "There is no remote {:.64}. Add it with `holdfast remote set`, and end Role in its name.",
+            "There is no remote {:.64}. Add it with `holdfast remote set`. In S3's form, the Role ends in its name.",
             rules.remote
         );
         return Err(InvalidArgument.because(message).into());

@@ -44,7 +44,9 @@ pub fn bucket_name(text: &str) -> Result<String, &'static str> {
         .or_else(|| text.strip_prefix("s3://"))
         .unwrap_or(text)
         .trim_end_matches('/');
-    check_bucket_name(name).map_err(|_| "write the name of one bucket; a folder goes into --prefix")?;
+    check_bucket_name(name).map_err(
+        |_| "write the name of one bucket, without a folder: 3 to 63 lower-case letters, digits, dots and dashes",
+    )?;
     Ok(name.to_owned())
 }
 

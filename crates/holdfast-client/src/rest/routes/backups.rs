@@ -20,9 +20,15 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["backup", "settings"])).await
     }
 
-    /// A page of versions. `after` is empty, or the `next` of the previous page's end.
-    pub async fn export_versions(&self, bucket: &str, after: &str) -> Result<(Vec<PortableVersion>, StreamEnd), Error> {
-        let (path, query) = (["backup", "buckets", bucket, "versions"], [("after", after)]);
+    /// A page of the versions of a bucket, or of one key. `after` is empty, or the `next` of the previous page's end.
+    pub async fn export_versions(
+        &self,
+        bucket: &str,
+        key: Option<&str>,
+        after: &str,
+    ) -> Result<(Vec<PortableVersion>, StreamEnd), Error> {
+        let (path, mut query) = (["backup", "buckets", bucket, "versions"], vec![("after", after)]);
+        query.extend(key.map(|key| ("key", key)));
         let response = self.send(&Call::new(Method::GET, &path).query(&query)).await?;
         let version = |frame| match frame {
             VersionFrame::Version(version) => Some(*version),

@@ -212,6 +212,12 @@ fn require_own(
     match stored {
         Some(claim) if claim.is_abandoned => Err(abandoned(name)),
         Some(claim) if claim.source == wanted.source => Ok(()),
+        Some(RestoreClaim { source, .. }) => Err(conflict(
+            "bucket_exists",
+            format!("the bucket {name} belongs to the restore of another backup or bucket: {source}"),
+            "to continue that restore or to activate it, name its backup with `--backup ID`; otherwise choose another name with \
+             `--bucket BUCKET --as NEW`",
+        )),
         None if is_restoring && fits => Ok(()),
         _ if is_restoring => Err(conflict(
             "bucket_exists",

@@ -11,6 +11,7 @@ use holdfast_client::connection::{Credentials, parse_endpoint};
 use holdfast_client::s3::S3Client;
 use holdfast_objects::http_client;
 
+use super::output::note_retry;
 use crate::commands::connection::RestArgs;
 use crate::commands::policy_file;
 use crate::failure::Failure;
@@ -106,7 +107,7 @@ fn bucket_store(text: &str) -> Result<ArchiveStore, Failure> {
         })
     };
     let s3 = S3Client::for_remote("archive", url.clone(), credentials, [builder()?, builder()?])?;
-    Ok(ArchiveStore::in_bucket(s3, bucket, prefix))
+    Ok(ArchiveStore::in_bucket(s3, bucket, prefix, note_retry))
 }
 
 pub fn cluster_nodes(rest: &RestArgs) -> Result<ClusterNodes, Failure> {
@@ -118,5 +119,5 @@ pub fn cluster_nodes(rest: &RestArgs) -> Result<ClusterNodes, Failure> {
     if clients.is_empty() {
         return Err(Failure::usage("no REST endpoint is set", "add --rest-endpoint URL"));
     }
-    Ok(ClusterNodes::new(clients))
+    Ok(ClusterNodes::new(clients, note_retry))
 }

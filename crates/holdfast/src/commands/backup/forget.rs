@@ -1,7 +1,5 @@
 //! `backup forget`: shows which backups would go, asks, and deletes them.
 
-use std::num::NonZero;
-
 use clap::{ArgGroup, Args};
 use holdfast_backup::forget::{self, KeepPolicy};
 use serde_json::{Value, json};
@@ -24,20 +22,20 @@ pub struct ForgetArgs {
     #[command(flatten)]
     archive: ArchiveArgs,
     /// The backups to delete, from `holdfast backup list`
-    #[arg(value_name = "ID", required_unless_present = "keep")]
+    #[arg(value_name = "ID")]
     ids: Vec<String>,
     /// Keep the last N backups
-    #[arg(long, value_name = "N", group = "keep")]
-    keep_last: Option<NonZero<usize>>,
+    #[arg(long, value_name = "N", group = "keep", value_parser = kept_count)]
+    keep_last: Option<usize>,
     /// Keep the last backup of each of N days
-    #[arg(long, value_name = "N", group = "keep")]
-    keep_daily: Option<NonZero<usize>>,
+    #[arg(long, value_name = "N", group = "keep", value_parser = kept_count)]
+    keep_daily: Option<usize>,
     /// Keep the last backup of each of N weeks
-    #[arg(long, value_name = "N", group = "keep")]
-    keep_weekly: Option<NonZero<usize>>,
+    #[arg(long, value_name = "N", group = "keep", value_parser = kept_count)]
+    keep_weekly: Option<usize>,
     /// Keep the last backup of each of N months
-    #[arg(long, value_name = "N", group = "keep")]
-    keep_monthly: Option<NonZero<usize>>,
+    #[arg(long, value_name = "N", group = "keep", value_parser = kept_count)]
+    keep_monthly: Option<usize>,
     /// Only show what would be deleted
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -46,7 +44,24 @@ pub struct ForgetArgs {
     yes: bool,
 }
 
+fn kept_count(text: &str) -> Result<usize, &'static str> {
+    text.parse()
+        .ok()
+        .filter(|count| *count > 0)
+        .ok_or("write a number from 1")
+}
+
 pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
+    let policy = KeepPolicy {
+        last: args.keep_last.unwrap_or(0),
+        daily: args.keep_daily.unwrap_or(0),
+        weekly: args.keep_weekly.unwrap_or(0),
+        monthly: args.keep_monthly.unwrap_or(0),
+    };
+    if args.ids.is_empty() && policy == KeepPolicy::default() {
+        let advice = "name backups by their ids, or add --keep-last, --keep-daily, --keep-weekly or --keep-monthly";
+        return Err(Failure::usage("nothing says which backups to forget", advice));
+    }
     let archive = args.archive.open(false).await?;
     let catalog = archive.catalog().await?;
     let all = Vec::from_iter(
@@ -63,13 +78,6 @@ pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
         );
         return Err(failure.exit(Exit::NotFound));
     }
-    let count = |kept: Option<NonZero<usize>>| kept.map_or(0, NonZero::get);
-    let policy = KeepPolicy {
-        last: count(args.keep_last),
-        daily: count(args.keep_daily),
-        weekly: count(args.keep_weekly),
-        monthly: count(args.keep_monthly),
-    };
     let ids = if args.ids.is_empty() {
         policy.surplus(&catalog.backups)
     } else {

@@ -87,6 +87,12 @@ pub async fn run(command: BackupCommand, json: bool) -> Result<(), Failure> {
 }
 
 fn make_key(path: &Path, json: bool) -> Result<(), Failure> {
+    if path.as_os_str() == "-" {
+        return Err(Failure::usage(
+            "a backup key is never printed",
+            "name a new file for it",
+        ));
+    }
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     let written = created.and_then(|mut file| {
         let written = writeln!(file, "{}", BackupKey::generate().text()).and_then(|()| file.sync_all());
@@ -109,6 +115,9 @@ fn make_key(path: &Path, json: bool) -> Result<(), Failure> {
 
 async fn create(args: CreateBackupArgs, json: bool) -> Result<(), Failure> {
     let (nodes, archive) = (cluster_nodes(&args.rest)?, args.archive.open(true).await?);
+    if archive.is_new() && !json {
+        note_line("note", &format!("{} is a new archive", args.archive.archive));
+    }
     let options = BackupOptions {
         buckets: args.buckets,
         is_new_cluster: args.new_cluster,
@@ -158,6 +167,10 @@ async fn check(args: &ArchiveArgs, is_quick: bool, json: bool) -> Result<(), Fai
     let (archive, progress) = (args.open(false).await?, WorkProgress::default());
     let found = with_progress("check", &progress, json, check::check(&archive, is_quick, &progress)).await?;
     print_warnings(&found.warnings);
+    if found.backups == 0 {
+        let advice = "check the path; if its first backup was interrupted, `holdfast backup create` continues";
+        return Err(Failure::new(format!("{} has no backup", args.archive), advice).exit(Exit::NotFound));
+    }
     let mut out = Printer::for_changes(json);
     for file in &found.damage {
         out.lines(damage_lines(file), || {
@@ -180,10 +193,11 @@ async fn check(args: &ArchiveArgs, is_quick: bool, json: bool) -> Result<(), Fai
     if found.damage.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(
-        "the archive is damaged",
-        "make a new backup, which reads what is damaged from the cluster again; then forget the damaged ones by their ids",
-    ))
+    let mut advice = "make a new backup, which writes what is damaged anew".to_owned();
+    if found.damage.iter().any(|file| !file.backups.is_empty()) {
+        advice.push_str("; then forget the backups that are named above by their ids");
+    }
+    Err(Failure::new("the archive is damaged", advice))
 }
 
 fn damage_lines(file: &DamagedFile) -> String {

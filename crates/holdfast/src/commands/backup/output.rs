@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal, stderr};
 use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_backup::format::BackupSummary;
@@ -107,11 +108,21 @@ pub fn note_line(kind: &str, text: &str) {
     note(format_args!("{kind}: {}", escape_control(text)));
 }
 
+/// Several requests fail at once, so most of their retries are not shown.
+pub fn note_retry(error: &holdfast_client::Error) {
+    static NOTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut noted_at = NOTED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    if noted_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+        *noted_at = Some(Instant::now());
+        note_line("retrying", &error.message);
+    }
+}
+
 pub fn warn_of_unreadable(ids: &[String]) {
     for id in ids {
         note_line(
             "warning",
-            &format!("the backup {id} is damaged, and is left out; run `holdfast backup check`"),
+            &format!("the backup {id} is damaged or missing, and is left out; run `holdfast backup check`"),
         );
     }
 }

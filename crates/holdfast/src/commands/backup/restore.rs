@@ -21,6 +21,8 @@ use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
 
+const RESTORED_EARLIER: &str = "restored earlier";
+
 /// Restore a backup into this or a new cluster of any size
 ///
 /// It fills only new buckets, and changes no key or role that the cluster knows. A bucket refuses clients until it is
@@ -107,6 +109,19 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     out.flush()?;
     let gaps = gaps_of(backup, &args.buckets);
     gaps.iter().for_each(|gap| note_line("gap", gap));
+    if !gaps.is_empty() && args.backup.is_none() && !args.yes && !args.dry_run {
+        let is_better = |other: &&BackupSummary| {
+            other.is_whole() && other.began_ms < backup.began_ms && other.is_partial == backup.is_partial
+        };
+        let whole = catalog.backups.iter().rfind(is_better);
+        let other = whole.map_or("no earlier one is whole".to_owned(), |whole| {
+            format!("the last whole one is --backup {}", whole.id)
+        });
+        confirm(
+            &format!("this backup has gaps; {other}"),
+            "choose a backup with --backup",
+        )?;
+    }
     let mut command = RestoreCommand {
         restore: BackupRestore {
             archive: &archive,
@@ -116,6 +131,7 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         },
         args: &args,
         out,
+        warnings: Vec::new(),
     };
     command.run().await?;
     command.out.finish()?;
@@ -165,6 +181,14 @@ struct RestoreCommand<'a> {
     restore: BackupRestore<'a>,
     args: &'a RestoreArgs,
     out: Printer,
+    warnings: Vec<BucketWarning>,
+}
+
+struct BucketWarning {
+    text: String,
+    /// The text without the name of its bucket.
+    about: String,
+    other_buckets: Vec<String>,
 }
 
 impl<'a> RestoreCommand<'a> {
@@ -174,14 +198,15 @@ impl<'a> RestoreCommand<'a> {
         if self.args.dry_run {
             self.add_access(&targets).await?;
             for (target, preview) in &previews {
-                print_warnings(&preview.warnings);
+                self.add_warnings(target.name, &preview.warnings);
                 let state = if preview.is_finished {
-                    "restored"
+                    RESTORED_EARLIER
                 } else {
                     "would be restored"
                 };
                 self.print_bucket(*target, state, &preview.inactive)?;
             }
+            self.print_bucket_warnings();
             return Ok(());
         }
         let unfinished = previews.iter().filter(|(_, preview)| !preview.is_finished);
@@ -201,11 +226,40 @@ impl<'a> RestoreCommand<'a> {
             )?;
         }
         let restored = self.restore_all(&targets).await;
-        restored.map_err(|failure| {
-            failure.changes(Changes::Partial(
+        self.print_bucket_warnings();
+        restored.map_err(|failure| match failure.exit {
+            Exit::Partly => failure.changes(Changes::Partial("all else is restored".into())),
+            _ => failure.changes(Changes::Partial(
                 "what is restored stays; the same command continues".into(),
-            ))
+            )),
         })
+    }
+
+    /// A warning about a bucket begins with its name. Many buckets may get the same.
+    fn add_warnings(&mut self, bucket: &str, warnings: &[String]) {
+        for warning in warnings {
+            let about = warning.strip_prefix(bucket).unwrap_or(warning);
+            match self.warnings.iter_mut().find(|known| known.about == about) {
+                Some(known) => known.other_buckets.push(bucket.to_owned()),
+                None => self.warnings.push(BucketWarning {
+                    text: warning.clone(),
+                    about: about.to_owned(),
+                    other_buckets: Vec::new(),
+                }),
+            }
+        }
+    }
+
+    fn print_bucket_warnings(&self) {
+        for BucketWarning {
+            text, other_buckets, ..
+        } in &self.warnings
+        {
+            match other_buckets.len() {
+                0 => note_line("warning", text),
+                _ => note_line("warning", &format!("{text} (likewise {})", other_buckets.join(", "))),
+            }
+        }
     }
 
     /// Fails before anything is changed if a name is taken.
@@ -251,10 +305,16 @@ impl<'a> RestoreCommand<'a> {
         self.add_access(targets).await?;
         let mut incomplete = Vec::new();
         for &target in targets {
-            match self.restore_bucket(target).await? {
+            let started = self.restore.start(target, &[], false).await?;
+            let state = if started.is_finished {
+                RESTORED_EARLIER
+            } else {
+                "restored"
+            };
+            match self.restore_bucket(target, started).await? {
                 Ok(restored) => {
-                    print_warnings(&restored.warnings);
-                    self.print_bucket(target, "restored", &restored.inactive)?;
+                    self.add_warnings(target.name, &restored.warnings);
+                    self.print_bucket(target, state, &restored.inactive)?;
                 }
                 Err(UnrestoredVersions { count, reasons }) => {
                     reasons.iter().for_each(|reason| note_line("missing", reason));
@@ -286,12 +346,12 @@ impl<'a> RestoreCommand<'a> {
     }
 
     async fn restore_bucket(
-        &self,
+        &mut self,
         target: RestoreTarget<'_>,
+        mut state: RestoredBucket,
     ) -> Result<Result<RestoredBucket, UnrestoredVersions>, Failure> {
-        let mut state = self.restore.start(target, &[], false).await?;
         if !state.is_finished {
-            print_warnings(&state.warnings);
+            self.add_warnings(target.name, &state.warnings);
             let work = self.restore.fill(target, state.is_continued);
             state = match with_progress("restore", self.restore.progress, self.out.is_json(), work).await? {
                 Ok(finished) => finished,
@@ -308,13 +368,18 @@ impl<'a> RestoreCommand<'a> {
     fn print_bucket(&mut self, target: RestoreTarget<'_>, state: &str, inactive: &[String]) -> Result<(), Failure> {
         let RestoreTarget { saved, name } = target;
         let inactive = Vec::from_iter(inactive.iter().map(|kind| kind.replace("notification", "events")));
-        let mut text = format!(
-            "{name}: {state}; {}, {}",
-            amount(saved.versions, "version"),
-            show_bytes(saved.bytes)
-        );
+        let size = format!("{}, {}", amount(saved.versions, "version"), show_bytes(saved.bytes));
+        let mut text = match state {
+            RESTORED_EARLIER => format!("{name}: {state}, so nothing is copied now; --as NEW makes another copy"),
+            "incomplete" | "abandoned" => format!("{name}: {state}; it lacks some of the backup's {size}"),
+            _ => format!("{name}: {state}; {size}"),
+        };
         if !inactive.is_empty() {
-            text.push_str(&format!("; off until you add --activate {}", inactive.join(",")));
+            text.push_str(&format!(
+                "; off until you add --backup {} --activate {}",
+                self.restore.backup.id,
+                inactive.join(",")
+            ));
         }
         self.out.line(text, || {
             json!({ "bucket": name, "state": state, "versions": saved.versions, "bytes": saved.bytes, "inactive": inactive })

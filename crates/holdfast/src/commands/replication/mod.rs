@@ -11,6 +11,7 @@ use holdfast_client::field;
 use crate::commands::arguments::bucket_name;
 use crate::commands::connection::RestArgs;
 use crate::failure::Failure;
+use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;
 
 #[derive(Subcommand, Debug)]
@@ -37,7 +38,13 @@ pub enum ReplicationCommand {
         yes: bool,
     },
     /// Let clients write to a replica. It refuses its origin from then on, for good
-    Promote(BucketArgs),
+    Promote {
+        #[command(flatten)]
+        args: BucketArgs,
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -57,11 +64,21 @@ pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure>
         ReplicationCommand::Prune { args, dry_run, yes } => {
             passes::prune(&args.rest.client()?, &args.bucket, dry_run, yes, json).await
         }
-        ReplicationCommand::Promote(args) => promote(&args, json).await,
+        ReplicationCommand::Promote { args, yes } => promote(&args, yes, json).await,
     }
 }
 
-async fn promote(args: &BucketArgs, json: bool) -> Result<(), Failure> {
+async fn promote(args: &BucketArgs, yes: bool, json: bool) -> Result<(), Failure> {
+    if !yes {
+        let warning = format!(
+            "{} will refuse its origin for good, and the way back is a full copy",
+            args.bucket
+        );
+        confirm(
+            &warning,
+            "`holdfast replication status` shows when the origin last made contact",
+        )?;
+    }
     let answer = args.rest.client()?.promote_replica(&args.bucket).await?;
     let mut out = Printer::for_changes(json);
     for replica in field!(answer.replicas).items() {
