@@ -327,7 +327,7 @@ def test_an_object_that_cannot_be_read_is_a_gap(site, archive):
         file.write(bytes([middle[0] ^ 1]))
     [gap] = archive.create(status=NOT_WHOLE)["gaps"]
     assert "photos/b-damaged" in gap
-    assert gap in archive.said("restore", "--bucket", "photos", "--as", "copy", status=NOT_WHOLE)
+    assert gap in archive.said("restore", "--yes", "--bucket", "photos", "--as", "copy", status=NOT_WHOLE)
     assert_holds(s3, {"copy": expected})
 
 
