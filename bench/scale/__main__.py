@@ -35,8 +35,8 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "backup": backups,
     "replication": replication,
 }
-# Each of these takes longer than all the other benchmarks.
-ONLY_BY_NAME = ("many-objects", "import")
+# These take long.
+ONLY_BY_NAME = ("many-objects", "import", "backup", "replication")
 
 
 def sizes(text: str) -> tuple[int, ...]:
@@ -62,7 +62,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--objects", type=sizes, default="1000000,10000000", help="the sizes that many-objects compares")
     parser.add_argument("--import-keys", type=int, help="the small objects that import copies; default: 100000")
     parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
-    parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 50000")
+    parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 200000")
     parser.add_argument("--backup-mib", type=int, help="the MiB of large objects that backup copies; default: 1024")
     parser.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
     parser.add_argument("--publish", metavar="MACHINE", help="write the figures into bench/README.md, as those of this machine")

@@ -13,7 +13,9 @@ from scale.commands import LARGE_MIB, NODES, QUICK_KEYS, QUICK_MIB, Cost, fresh_
 from scale.figures import Figure
 from scale.servers import Cluster, Options, scratch
 
-KEYS, MIB = 50_000, 1024
+KEYS, MIB = 200_000, 1024
+# Reads fill the cache of rows, whose default grows with the machine. Both numbers of keys fill this one.
+CACHE_BYTES = 32 << 20
 BUCKET = "photos"
 CHANGED_PERCENT = 1
 
@@ -35,7 +37,7 @@ def backups(options: Options) -> Iterator[Figure]:
     counts = key_counts(options)
     yield from memory(options, counts)
     # rclone needs minutes for all the keys.
-    keys = max(counts[1] // 2, 100)
+    keys = max(counts[1] // 8, 100)
     large = max((options.backup_mib or (QUICK_MIB if options.quick else MIB)) // LARGE_MIB, 1)
 
     def load_small(cluster: Cluster) -> object:
@@ -95,10 +97,10 @@ def memory(options: Options, counts: tuple[int, int]) -> Iterator[Figure]:
     puts, saved, restored = [], [], []
     for keys in counts:
         with empty_archive(options) as archive:
-            with fresh_cluster(options, nodes=1) as node:
+            with fresh_cluster(options, nodes=1, cache_memory=CACHE_BYTES) as node:
                 puts.append(peaks(node, load_command(node, BUCKET, keys)).node_mib)
                 saved.append(peaks(node, archive.create))
-            with fresh_cluster(options, nodes=1) as node:
+            with fresh_cluster(options, nodes=1, cache_memory=CACHE_BYTES) as node:
                 restored.append(peaks(node, archive.restore))
                 require_objects(options, node, BUCKET, keys)
     for name, seen in (("backup create", saved), ("restore", restored)):

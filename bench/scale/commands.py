@@ -38,9 +38,9 @@ class Peaks(NamedTuple):
 
 
 @contextmanager
-def fresh_cluster(options: Options, nodes: int) -> Iterator[Cluster]:
+def fresh_cluster(options: Options, nodes: int, **settings: object) -> Iterator[Cluster]:
     # An access log would cost rclone, which sends a request for each object, more than it costs our commands.
-    with scratch() as data, holdfast(options, data, nodes, log="warn") as cluster:
+    with scratch() as data, holdfast(options, data, nodes, log="warn", **settings) as cluster:
         yield cluster
     # The next turn shall not pay for the removal of these files.
     os.sync()

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from scale import commands
-from scale.backups import BUCKET, key_counts
+from scale.backups import BUCKET, CACHE_BYTES, key_counts
 from scale.commands import NODES, TRANSFERS, cpu_s, fresh_cluster, load_command, peaks, require_objects, run
 from scale.figures import Figure, spread
 from scale.many_objects import anonymous_mib
@@ -105,7 +105,7 @@ def memory(options: Options) -> Iterator[Figure]:
     counts = key_counts(options)
     puts, senders, receivers = [], [], []
     for keys in counts:
-        with fresh_cluster(options, nodes=1) as origin, replica_of(options, origin) as replica:
+        with fresh_cluster(options, nodes=1, cache_memory=CACHE_BYTES) as origin, replica_of(options, origin) as replica:
             puts.append(peaks(origin, load_command(origin, BUCKET, keys)).node_mib)
             start(options, origin)
             began, (sender_mib, receiver_mib) = time.monotonic(), peaks_of_first_pass(origin, replica)
