@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 
 use super::messages::{self, NodeNames};
 use super::status::status_of;
+use super::target::caller_at_target;
 use super::{caller_of, copies};
 use crate::problem::{ApiResult, Problem};
 use crate::validation::create_bucket_request;
@@ -31,12 +32,12 @@ impl Buckets for Service {
         &self,
         request: Request<v1::CreateBucketRequest>,
     ) -> Result<Response<v1::CreateBucketResponse>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         Ok(Response::new(create(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn get(&self, request: Request<v1::GetBucketRequest>) -> Result<Response<v1::GetBucketResponse>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         let (bucket, count) = counted_bucket(&self.0, &caller, &request.get_ref().name)
             .await
             .map_err(status_of)?;
@@ -62,7 +63,7 @@ impl Buckets for Service {
         &self,
         request: Request<v1::DeleteBucketRequest>,
     ) -> Result<Response<v1::DeleteBucketResponse>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         let wanted = WantedAction::on_bucket("DeleteBucket");
         let bucket = self
             .0

@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::messages::{NodeNames, time};
 use super::status::status_of;
+use super::target::caller_at_target;
 use super::{caller_of, chord, events};
 use crate::http::ShutdownSignal;
 use crate::problem::ApiResult;
@@ -42,7 +43,7 @@ impl Cluster for Service {
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Result<Response<v1::Location>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         let (_, location) = locate(&self.0, &caller, request.into_inner()).await?;
         Ok(Response::new(location))
     }

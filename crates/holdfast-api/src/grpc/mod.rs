@@ -22,6 +22,7 @@ mod objects;
 mod operation;
 mod put;
 mod status;
+mod target;
 mod versions;
 
 use std::sync::Arc;
@@ -183,6 +184,7 @@ impl GrpcApp {
             head.extensions.insert(caller);
         }
         head.extensions.insert(connection.stopping.clone());
+        head.extensions.insert(log_entry.note().clone());
         head.extensions.insert(limit.clone());
         Ok(Request::from_parts(head, LimitedMessages::new(body, limit)))
     }

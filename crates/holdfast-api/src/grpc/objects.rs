@@ -12,6 +12,7 @@ use holdfast_proto::v1::objects_server::Objects;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::target::caller_at_target;
 use super::{caller_of, copies, get, list, messages, put};
 use crate::problem::{ApiResult, Problem};
 use crate::validation::object::{context_of, validate_key, version_of};
@@ -29,27 +30,28 @@ impl Objects for Service {
     ) -> Result<Response<v1::WriteOutcome>, Status> {
         let caller = caller_of(&request)?;
         let limit = request.extensions().get().cloned().unwrap_or_default();
-        let outcome = put::put(&self.0, &caller, request.into_inner(), limit).await?;
+        let info = request.extensions().get().cloned().unwrap_or_default();
+        let outcome = put::put(&self.0, &caller, request.into_inner(), limit, &info).await?;
         Ok(Response::new(outcome))
     }
 
     async fn get(&self, request: Request<v1::GetObjectRequest>) -> Result<Response<Self::GetStream>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         Ok(Response::new(get::get(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn stat(&self, request: Request<v1::StatObjectRequest>) -> Result<Response<v1::Found>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         Ok(Response::new(stat(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn delete(&self, request: Request<v1::DeleteObjectRequest>) -> Result<Response<v1::WriteOutcome>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         Ok(Response::new(delete(&self.0, &caller, request.into_inner()).await?))
     }
 
     async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Result<Response<Self::ListStream>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         let pages = list::list(Arc::clone(&self.0), &caller, request.into_inner()).await?;
         Ok(Response::new(pages))
     }

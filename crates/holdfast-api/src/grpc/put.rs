@@ -26,6 +26,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::message_limit::MessageLimit;
 use super::{DATA_BYTES_MAX, copies, messages};
+use crate::http::RequestInfo;
 use crate::problem::{ApiResult, Problem};
 use crate::validation::object::{context_of, declared_digests, validate_key};
 
@@ -36,8 +37,10 @@ pub(super) async fn put(
     caller: &Caller,
     mut parts: Parts,
     limit: MessageLimit,
+    info: &RequestInfo,
 ) -> ApiResult<v1::WriteOutcome> {
     let header = first(&mut parts, backend.body_idle_timeout).await?;
+    info.set_target(&header.bucket, &header.key);
     validate_key(&header.key)?;
     let headers = headers(&header)?;
     // Only a large body reserves memory, which it does before its first message is read.

@@ -12,9 +12,9 @@ use holdfast_proto::v1::versions_server::Versions;
 use holdfast_s3::model::versions::VersionName;
 use tonic::{Request, Response, Status};
 
-use super::caller_of;
 use super::messages::{self, unix_ms_of};
 use super::status::status_of;
+use super::target::caller_at_target;
 use crate::problem::{ApiResult, Problem};
 use crate::validation::object::{key_range, named_version, page_entries, position_of, validate_key, version_of};
 use crate::versioning::{LockRequest, LockTarget, change_settings, mode_json, read_settings};
@@ -27,7 +27,7 @@ impl Versions for Service {
         &self,
         request: Request<v1::GetVersioningRequest>,
     ) -> Result<Response<v1::VersioningResponse>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         let answer = read_settings(&self.0, &caller, &request.get_ref().bucket).await?;
         Ok(Response::new(settings(&answer)))
     }
@@ -36,7 +36,7 @@ impl Versions for Service {
         &self,
         request: Request<v1::SetVersioningRequest>,
     ) -> Result<Response<v1::VersioningResponse>, Status> {
-        let (caller, request) = (caller_of(&request)?, request.into_inner());
+        let (caller, request) = (caller_at_target(&request)?, request.into_inner());
         let answer = change_settings(&self.0, &caller, &request.bucket, &change_of(&request)?).await?;
         Ok(Response::new(settings(&answer)))
     }
@@ -45,13 +45,13 @@ impl Versions for Service {
         &self,
         request: Request<v1::ListVersionsRequest>,
     ) -> Result<Response<v1::ListVersionsResponse>, Status> {
-        let (caller, pacer) = (caller_of(&request)?, &self.0.fairness.costly);
+        let (caller, pacer) = (caller_at_target(&request)?, &self.0.fairness.costly);
         let page = pacer.run(caller.tenant(), list(&self.0, &caller, request.get_ref()));
         Ok(Response::new(page.await?))
     }
 
     async fn undelete(&self, request: Request<v1::UndeleteRequest>) -> Result<Response<v1::UndeleteResponse>, Status> {
-        let (caller, request) = (caller_of(&request)?, request.into_inner());
+        let (caller, request) = (caller_at_target(&request)?, request.into_inner());
         validate_key(&request.key)?;
         let undeleted = VersionHistory::undelete(&self.0, &caller, &request.bucket, &request.key).await;
         let undeleted = undeleted.map_err(status_of)?;
@@ -63,7 +63,7 @@ impl Versions for Service {
     }
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Result<Response<v1::WriteOutcome>, Status> {
-        let caller = caller_of(&request)?;
+        let caller = caller_at_target(&request)?;
         Ok(Response::new(restore(&self.0, &caller, request.get_ref()).await?))
     }
 
@@ -71,20 +71,20 @@ impl Versions for Service {
         &self,
         request: Request<v1::PlanRewindRequest>,
     ) -> Result<Response<v1::PlanRewindResponse>, Status> {
-        let (caller, pacer) = (caller_of(&request)?, &self.0.fairness.costly);
+        let (caller, pacer) = (caller_at_target(&request)?, &self.0.fairness.costly);
         let page = pacer.run(caller.tenant(), plan_rewind(&self.0, &caller, request.get_ref()));
         Ok(Response::new(page.await?))
     }
 
     async fn get_lock(&self, request: Request<v1::GetLockRequest>) -> Result<Response<v1::VersionLock>, Status> {
-        let (caller, request) = (caller_of(&request)?, request.into_inner());
+        let (caller, request) = (caller_at_target(&request)?, request.into_inner());
         let version = version_of(request.version_id.as_deref())?;
         let target = self.target(&caller, &request.bucket, &request.key, version.as_ref())?;
         Ok(Response::new(lock(target.read().await?)))
     }
 
     async fn set_lock(&self, request: Request<v1::SetLockRequest>) -> Result<Response<v1::VersionLock>, Status> {
-        let (caller, request) = (caller_of(&request)?, request.into_inner());
+        let (caller, request) = (caller_at_target(&request)?, request.into_inner());
         let version = version_of(request.version_id.as_deref())?;
         let target = self.target(&caller, &request.bucket, &request.key, version.as_ref())?;
         let asked = LockRequest {

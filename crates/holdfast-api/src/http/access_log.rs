@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
+use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_node::cluster::PoolShare;
 use http::{HeaderValue, Method, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
@@ -22,7 +23,10 @@ use super::{ConnectionInfo, status_in_trailers};
 /// The target of the access log's lines.
 pub const ACCESS_TARGET: &str = "access";
 
-/// Operation and client of a request, filled in by the handlers. Travels in the request's
+/// A request may name a longer bucket than any that exists. Its name is cut to this length.
+const BUCKET_BYTES_MAX: usize = 64;
+
+/// Operation, client and target of a request, filled in by the handlers. Travels in the request's
 /// extensions.
 #[derive(Clone, Default)]
 pub struct RequestInfo(Arc<RequestInfoFields>);
@@ -31,6 +35,8 @@ pub struct RequestInfo(Arc<RequestInfoFields>);
 struct RequestInfoFields {
     operation: OnceLock<String>,
     principal: OnceLock<String>,
+    bucket: OnceLock<Box<str>>,
+    key: OnceLock<Box<str>>,
     bytes_in: AtomicU64,
     close: AtomicBool,
     slot: OnceLock<PoolShare>,
@@ -44,6 +50,29 @@ impl RequestInfo {
         if let Some(principal) = principal {
             let _ = self.0.principal.set(principal);
         }
+    }
+
+    /// Records the bucket and the object key that the request names, whether or not they exist. An empty text
+    /// records nothing, so a form can add its key later. Apart from that, later calls change nothing.
+    pub fn set_target(&self, bucket: &str, key: &str) {
+        for (field, text, bytes_max) in [
+            (&self.0.bucket, bucket, BUCKET_BYTES_MAX),
+            (&self.0.key, key, KEY_BYTES_MAX),
+        ] {
+            if !text.is_empty() {
+                field.get_or_init(|| text[..text.floor_char_boundary(bytes_max)].into());
+            }
+        }
+    }
+
+    /// The bucket that the request names. It is the client's text, and need not be a valid name.
+    pub(crate) fn bucket(&self) -> Option<&str> {
+        self.0.bucket.get().map(|bucket| &**bucket)
+    }
+
+    /// The object key that the request names.
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.0.key.get().map(|key| &**key)
     }
 
     /// Closes the connection after the response, because the next bytes may not be a request.
@@ -152,6 +181,8 @@ impl Drop for AccessLogEntry {
             method = %self.method,
             path = %self.uri.path(),
             operation,
+            bucket = self.note.bucket().unwrap_or("-"),
+            object = self.note.key().unwrap_or("-"),
             status = self.status.as_u16(),
             bytes_in = self.note.0.bytes_in.load(Ordering::Relaxed),
             bytes_out = self.bytes_out,

@@ -19,6 +19,7 @@ mod openapi;
 mod portable;
 mod problem_responses;
 mod query;
+mod target;
 mod verified;
 
 use std::sync::Arc;
@@ -127,7 +128,9 @@ impl RestApp {
             request.uri().clone(),
             connection,
         );
-        let preview = console::previewed(request.uri()).map(|(_, how)| how);
+        let preview = console::previewed(request.uri());
+        let uri = preview.as_ref().map_or(request.uri(), |(read, _)| read);
+        target::record(uri.path(), log_entry.note());
         let holds_back_nothing = is_held_back(&request) && http_body::Body::is_end_stream(request.body());
         let mut response = match self.prepare(request, connection, &log_entry).await {
             Ok(request) if let Some(refusal) = self.s3_port.refuse_s3_request(&request, log_entry.request_id()) => {
@@ -139,7 +142,7 @@ impl RestApp {
             },
             Err(problem) => problem.into_response(),
         };
-        if let Some(how) = preview {
+        if let Some((_, how)) = preview {
             console::make_harmless(response.headers_mut(), how);
         }
         if let Ok(id) = HeaderValue::from_str(log_entry.request_id()) {
@@ -216,6 +219,7 @@ impl RestApp {
         }
         if head.uri.path().starts_with(objects::transfers::PATH) {
             let grant = objects::transfers::grant_of(self.authenticator.backend(), &head)?;
+            log_entry.note().set_target(&grant.bucket, &grant.key);
             let caller = objects::transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
             log_entry
                 .note()

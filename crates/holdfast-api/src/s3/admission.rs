@@ -92,6 +92,8 @@ impl S3App {
         row.check(&request)?;
         let sender = Tenant::named(arrival.address);
         let form = body::read_form_fields(&request, &mut body, &self.form_fields, sender).await?;
+        let key = form.fields.get("key").unwrap_or_default();
+        arrival.note.set_target(&request.bucket, key);
         let caller = if form.fields.is_anonymous() {
             stranger(arrival.source.clone())
         } else {

@@ -135,6 +135,7 @@ impl S3App {
             }
             (_, Some(bucket)) => {
                 log.note().identify("Website", None);
+                log.note().set_target(bucket, "");
                 Box::pin(self.serve_website(bucket, &head, source, log.note())).await
             }
             _ => {
@@ -199,6 +200,7 @@ impl S3App {
         if let Some(response) = self.answer_as_minio(&request, connection, log.note()).await? {
             return Ok(response);
         }
+        log.note().set_target(&request.bucket, &request.key);
         let arrival = |name| {
             log.note().identify(name, None);
             Arrival {

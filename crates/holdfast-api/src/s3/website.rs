@@ -42,15 +42,14 @@ impl S3App {
         if let Some(redirect) = site.route(&request, None) {
             return Ok(redirect.map(Body::from));
         }
+        let key = site.key_of(&request);
+        note.set_target(bucket, &key);
         let visitor = SiteVisitor {
             backend: &self.backend,
             bucket,
             caller,
         };
-        let mut error = match visitor
-            .read(&site.key_of(&request), ReadOptions::of(&head.method, &head.headers))
-            .await
-        {
+        let mut error = match visitor.read(&key, ReadOptions::of(&head.method, &head.headers)).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };

@@ -24,6 +24,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 
 use super::form_body::FormBody;
 use super::object::written;
+use crate::http::RequestInfo;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::buckets::InBucket;
 use crate::rest::problem_responses::{AnyConflict, BodyFaults, ConditionFaults, WriteFaults};
@@ -256,6 +257,7 @@ async fn put_form(
 ) -> ApiResult {
     let mut headers = request.headers().clone();
     let (head, body) = request.into_parts();
+    let info = head.extensions.get::<RequestInfo>().cloned().unwrap_or_default();
     let body = FormBody::new(body);
     let request = Request::from_parts(head, Body::from_stream(body.clone()));
     let form = Multipart::from_request(request, &()).await;
@@ -273,6 +275,7 @@ async fn put_form(
             ));
         }
     };
+    info.set_target(bucket, &key);
     validate_key(&key)?;
     // The key may be the name of the file, so the request cannot be authorized sooner.
     let bucket = backend
