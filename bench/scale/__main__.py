@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from scale import cpu, registry
 from scale.backups import backups
 from scale.core_lock import core_lock
+from scale.disk_use import disk_use
 from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
 from scale.imports import imports
@@ -31,12 +32,13 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "garbage": garbage,
     "versions": versions,
     "many-objects": many_objects,
+    "disk-use": disk_use,
     "import": imports,
     "backup": backups,
     "replication": replication,
 }
 # These take long.
-ONLY_BY_NAME = ("many-objects", "import", "backup", "replication")
+ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication")
 
 
 def sizes(text: str) -> tuple[int, ...]:

@@ -21,8 +21,11 @@ use crate::commands::node::authority::{self, AuthorityArgs};
 use crate::commands::node::env::{self, EnvArgs};
 use crate::commands::node::health::{self, HealthArgs};
 use crate::commands::objects::copy::{self, CpArgs};
+use crate::commands::objects::disk_usage::{self, DuArgs};
+use crate::commands::objects::find::{self, FindArgs};
 use crate::commands::objects::list::{self, LsArgs};
 use crate::commands::objects::remove::{self, RmArgs};
+use crate::commands::objects::rename::{self, MvArgs};
 use crate::commands::objects::share::{self, ShareArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::sync::{self, SyncArgs};
@@ -87,7 +90,10 @@ pub enum CliCommand {
     Mb(MbArgs),
     Rb(RbArgs),
     Ls(LsArgs),
+    Du(DuArgs),
+    Find(FindArgs),
     Cp(CpArgs),
+    Mv(MvArgs),
     Sync(SyncArgs),
     Cat(CatArgs),
     Stat(StatArgs),
@@ -170,6 +176,9 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Rb(args) => buckets::remove(args, json).await,
         CliCommand::Ls(args) => list::run(args, json).await,
         CliCommand::Cp(args) => copy::run(args, json).await,
+        CliCommand::Mv(args) => rename::run(args, json).await,
+        CliCommand::Du(args) => disk_usage::run(args, json).await,
+        CliCommand::Find(args) => find::run(args, json).await,
         CliCommand::Sync(args) => sync::run(args, json).await,
         CliCommand::Cat(args) => show::cat(args).await,
         CliCommand::Stat(args) => show::stat(args, json).await,

@@ -1,9 +1,10 @@
 //! Single requests for objects. [`transfer`](crate::transfer) moves bodies that do not fit into memory.
 
 use bytes::Bytes;
+use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
-use crate::s3::response::{body_text, check_document, element, etag_of, policy_advice, unreadable};
+use crate::s3::response::{body_text, check_document, element, etag_of, header, policy_advice, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
 use crate::uri::{HfUri, encode_path};
 
@@ -13,6 +14,16 @@ pub struct ObjectHead {
     pub size: u64,
     /// Without quotes.
     pub etag: String,
+}
+
+impl ObjectHead {
+    pub(crate) fn of(response: &Response) -> Self {
+        let length = header(response, "content-length").and_then(|length| length.parse().ok());
+        Self {
+            size: length.unwrap_or_default(),
+            etag: etag_of(response).unwrap_or_default(),
+        }
+    }
 }
 
 impl S3Client {
@@ -30,20 +41,12 @@ impl S3Client {
     }
 
     pub async fn head_object(&self, of: &HfUri) -> Result<ObjectHead, Error> {
-        let response = self.send(S3Request::version(Method::Head, of)?).await?;
-        let length = response.headers().get("content-length");
-        Ok(ObjectHead {
-            size: length
-                .and_then(|length| length.to_str().ok()?.parse().ok())
-                .unwrap_or_default(),
-            etag: etag_of(&response).unwrap_or_default(),
-        })
+        Ok(ObjectHead::of(&self.send(S3Request::version(Method::Head, of)?).await?))
     }
 
     /// Has the cluster copy an object. Its bytes do not pass this client.
     pub async fn copy_object(&self, from: &HfUri, to: &HfUri) -> Result<(), Error> {
-        let mut source = format!("/{}/{}", from.bucket, encode_path(from.object()?));
-        source.extend(from.version.iter().map(|id| format!("?versionId={}", encode_path(id))));
+        let source = copy_source(from)?;
         let call = S3Request::object(Method::Put, &to.bucket, to.object()?).header("x-amz-copy-source", source);
         let fields = body_text(self.send(call).await?, "the copy").await?;
         check_document(&fields, &format!("{from} cannot be copied"))
@@ -97,6 +100,13 @@ impl S3Client {
         let call = S3Request::object(Method::Delete, &to.bucket, &to.key).query("uploadId", id);
         self.send(call).await.map(drop)
     }
+}
+
+/// The value of `x-amz-copy-source`.
+pub(crate) fn copy_source(from: &HfUri) -> Result<String, Error> {
+    let mut source = format!("/{}/{}", from.bucket, encode_path(from.object()?));
+    source.extend(from.version.iter().map(|id| format!("?versionId={}", encode_path(id))));
+    Ok(source)
 }
 
 /// Escapes a key for XML. XML 1.0 cannot hold control characters, so they become references, as in

@@ -105,7 +105,7 @@ pub fn wrong_clock(response: &Response) -> Option<Error> {
     })
 }
 
-fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+pub fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
@@ -126,10 +126,7 @@ pub fn check_document(document: &str, what: &str) -> Result<(), Error> {
         return Ok(());
     };
     let message = element(document, "Message").unwrap_or_default();
-    Err(Error::new(
-        format!("{what}: {code}: {message}"),
-        "run the command again",
-    ))
+    Err(Error::new(format!("{what}: {code}: {message}"), "run the command again").with_code(&code))
 }
 
 pub fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {

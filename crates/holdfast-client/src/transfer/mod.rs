@@ -9,6 +9,7 @@ pub mod mtime;
 mod output_target;
 mod progress;
 mod relay;
+mod rename;
 mod stats;
 mod upload;
 
@@ -30,6 +31,7 @@ pub use direct::download::ExpectedObject;
 pub use direct::journal::is_partial_download;
 pub use download::to_writer;
 pub use progress::{Progress, ProgressObserver};
+pub use rename::{MoveOutcome, ObjectMover};
 pub use stats::TransferStats;
 pub use upload::{ObjectMetadata, UploadedObject, Uploader};
 

@@ -93,7 +93,11 @@ fn same_parts(parts: &[u64], size: u64) -> Option<Vec<u64>> {
 }
 
 /// The headers to send with the put, so that the new object gets the source object's metadata and tags.
-async fn kept_headers(source: &S3Client, from: &HfUri, response: &Response) -> Result<Vec<(String, String)>, Error> {
+pub(super) async fn kept_headers(
+    source: &S3Client,
+    from: &HfUri,
+    response: &Response,
+) -> Result<Vec<(String, String)>, Error> {
     let mut kept = Vec::new();
     let is_kept = |name: &str| KEPT_HEADERS.contains(&name) || name.starts_with("x-amz-meta-");
     for name in response.headers().keys().filter(|name| is_kept(name.as_str())) {

@@ -165,7 +165,12 @@ impl Uploader {
         self.begin_with(to, &about.headers(), size).await
     }
 
-    async fn begin_with(&self, to: &HfUri, about: &[(String, String)], size: Option<u64>) -> Result<String, Error> {
+    pub(super) async fn begin_with(
+        &self,
+        to: &HfUri,
+        about: &[(String, String)],
+        size: Option<u64>,
+    ) -> Result<String, Error> {
         let mut call = S3Request::object(Method::Post, &to.bucket, to.object()?).query("uploads", "");
         if self.s3.remote().is_none() {
             call = call

@@ -141,8 +141,11 @@ fn or_use_env(advice: &str) -> String {
 
 impl S3Args {
     pub fn client(&self) -> Result<S3Client, Failure> {
-        let endpoints = with_trust(self.endpoints()?, self.ca_bundle.as_deref())?;
-        Ok(S3Client::new(&endpoints, self.credentials()?)?)
+        Ok(S3Client::new(&self.trusted_endpoints()?, self.credentials()?)?)
+    }
+
+    pub fn trusted_endpoints(&self) -> Result<Endpoints, Failure> {
+        with_trust(self.endpoints()?, self.ca_bundle.as_deref())
     }
 
     fn endpoints(&self) -> Result<Vec<Url>, Failure> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_client::transfer::{Progress, ProgressObserver};
 use holdfast_node::escape::escape_control;
-use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 /// The progress of one file.
 #[derive(Clone)]
@@ -164,6 +164,32 @@ fn fixed_width(name: &str, chars: usize) -> String {
     }
     let tail: String = name.chars().skip(count - chars + 1).collect();
     format!("…{tail}")
+}
+
+/// One line for work whose end is not known, such as a listing. Dropping it clears the line.
+pub struct Spinner(ProgressBar);
+
+impl Spinner {
+    pub fn new(quiet: bool) -> Self {
+        let target = if quiet {
+            ProgressDrawTarget::hidden()
+        } else {
+            ProgressDrawTarget::stderr_with_hz(8)
+        };
+        let bar = ProgressBar::with_draw_target(None, target).with_finish(ProgressFinish::AndClear);
+        set_template(&bar, "{spinner:.green} {elapsed}  {wide_msg}");
+        Self(bar)
+    }
+
+    pub fn show(&self, text: &str) {
+        self.0.set_message(escape_control(text).into_owned());
+        self.0.tick();
+    }
+
+    /// Hides the line while something is printed.
+    pub fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.0.suspend(print)
+    }
 }
 
 /// One bar for several nodes that work at the same time, and a line for each.

@@ -403,7 +403,7 @@ impl Copier {
 }
 
 /// The target of a single copy. A bucket, or a key that ends in `/`, takes the name of the source.
-fn with_source_name(to: &HfUri, name: Option<&str>) -> Result<HfUri, Failure> {
+pub fn with_source_name(to: &HfUri, name: Option<&str>) -> Result<HfUri, Failure> {
     if !to.key.is_empty() && !to.key.ends_with('/') {
         return Ok(to.clone());
     }

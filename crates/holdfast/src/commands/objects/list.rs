@@ -101,7 +101,7 @@ pub async fn run(ls: LsArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-fn entry_json(entry: &ObjectEntry) -> Value {
+pub fn entry_json(entry: &ObjectEntry) -> Value {
     let mut fields = json!({ "key": entry.key, "size": entry.size, "etag": entry.etag, "modified": entry.modified });
     if let Some(id) = &entry.version {
         fields["version_id"] = id.as_str().into();

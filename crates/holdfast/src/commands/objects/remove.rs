@@ -1,14 +1,15 @@
 //! `rm`: deletes objects and trees.
 
 use clap::Args;
+use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
-use holdfast_client::{ErrorKind, HfUri};
 use holdfast_node::escape::escape_control;
 use serde_json::json;
 
 use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::objects::file_tree::as_folder;
+use crate::commands::objects::object_walk::object_at;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
 use crate::failure::{Changes, Exit, Failure};
@@ -79,7 +80,7 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
                 remove_all(&s3, uri, print_removed).await?;
                 continue;
             }
-            if exists(&s3, uri).await? {
+            if object_at(&s3, uri).await?.is_some() {
                 s3.delete_objects(&uri.bucket, std::slice::from_ref(&uri.key)).await?;
                 print_removed(&uri.key)?;
             }
@@ -159,19 +160,6 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         }
     }
     out.finish()
-}
-
-/// Whether there is an object with exactly this key.
-async fn exists(s3: &S3Client, uri: &HfUri) -> Result<bool, Failure> {
-    if uri.key.is_empty() || uri.key.ends_with('/') {
-        return Ok(false);
-    }
-    let first = match s3.list_objects(uri, "", None).await {
-        // A key that is limited to `reports/` may not list `reports`, but it may empty the folder.
-        Err(failure) if failure.kind == ErrorKind::Denied => None,
-        listed => listed?.entries.into_iter().next(),
-    };
-    Ok(first.is_some_and(|entry| entry.key == uri.key))
 }
 
 /// Deletes all keys that begin with `uri`, and returns how many. Calls `on_removed` for each.

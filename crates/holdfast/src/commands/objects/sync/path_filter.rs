@@ -18,7 +18,7 @@ impl PathFilter {
 }
 
 /// Backtracks to the last star only, so the time is at most the product of both lengths.
-fn matches(pattern: &str, path: &str) -> bool {
+pub fn matches(pattern: &str, path: &str) -> bool {
     let (pattern, path): (Vec<char>, Vec<char>) = (pattern.chars().collect(), path.chars().collect());
     let (mut at, mut of) = (0, 0);
     let mut star: Option<(usize, usize)> = None;

@@ -1,0 +1,66 @@
+//! Walks an object and everything below it, for `du`, `find` and `mv`: `2026` and `2026/…`, but not `2026-drafts`.
+//!
+//! It holds one page in memory.
+
+use holdfast_client::s3::{ObjectEntry, S3Client};
+use holdfast_client::{ErrorKind, HfUri};
+
+use crate::commands::objects::file_tree::as_folder;
+use crate::failure::Failure;
+
+pub struct ObjectWalk<'a> {
+    s3: &'a S3Client,
+    root: &'a HfUri,
+    next: NextPage,
+}
+
+enum NextPage {
+    First,
+    After(String),
+    None,
+}
+
+impl<'a> ObjectWalk<'a> {
+    pub const fn new(s3: &'a S3Client, root: &'a HfUri) -> Self {
+        Self {
+            s3,
+            root,
+            next: NextPage::First,
+        }
+    }
+
+    /// The next objects, in the order of their keys.
+    pub async fn next(&mut self) -> Result<Option<Vec<ObjectEntry>>, Failure> {
+        let (object, after) = match &self.next {
+            NextPage::First => (object_at(self.s3, self.root).await?, None),
+            NextPage::After(token) => (None, Some(token.as_str())),
+            NextPage::None => return Ok(None),
+        };
+        let folder = self.root.with_key(as_folder(&self.root.key));
+        let page = self.s3.list_objects(&folder, "", after).await?;
+        self.next = page.next.map_or(NextPage::None, NextPage::After);
+        Ok(Some(object.into_iter().chain(page.entries).collect()))
+    }
+}
+
+/// The object with exactly this key, unless `uri` names a folder.
+pub async fn object_at(s3: &S3Client, uri: &HfUri) -> Result<Option<ObjectEntry>, Failure> {
+    if uri.key.is_empty() || uri.key.ends_with('/') {
+        return Ok(None);
+    }
+    let first = match s3.list_objects(uri, "", None).await {
+        // A key that is limited to `reports/` may not list `reports`, but it may work on the folder.
+        Err(failure) if failure.kind == ErrorKind::Denied => None,
+        listed => listed?.entries.into_iter().next(),
+    };
+    Ok(first.filter(|entry| entry.key == uri.key))
+}
+
+/// The given place, or else every bucket that the caller sees.
+pub async fn given_or_all_buckets(s3: &S3Client, given: Option<HfUri>) -> Result<Vec<HfUri>, Failure> {
+    if let Some(uri) = given {
+        return Ok(vec![uri]);
+    }
+    let buckets = s3.list_buckets().await?.into_iter();
+    Ok(buckets.map(|bucket| HfUri::new(bucket.name, "")).collect())
+}
