@@ -56,7 +56,7 @@ expected-statuses = [{usual}, "400"]
 include-operation-id = [
     "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
     "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
-    "set_user_quota", "list_lost_objects", "delete_remote", "remote_key",
+    "set_user_quota", "set_user_key_limit", "list_lost_objects", "delete_remote", "remote_key",
     "start_import", "change_import", "import_keys", "finish_import",
 ]
 [operations.checks.positive_data_acceptance]
@@ -66,10 +66,17 @@ expected-statuses = [{usual}, "400"]
 [[operations]]
 include-operation-id = [
     "list_objects", "list_versions", "plan_rewind", "change_bucket_versioning", "version_lock", "change_version_lock",
+    "object_tags", "replace_object_tags",
     "key_info", "chunks", "share_object", "plan_read", "restore_version",
 ]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400", "412"]
+
+# Nor that a folder ends in a slash, that its keys are not too long, and that a batch names possible versions and no key twice.
+[[operations]]
+include-operation-id = ["download_zip", "delete_objects", "move_objects"]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400"]
 
 # Nor that settings and positions are those that a backup has read.
 [[operations]]

@@ -2,8 +2,10 @@
 
 import base64
 import hashlib
+import io
 import json
 import time
+import zipfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -100,6 +102,8 @@ def needs(op: str) -> Json:
         return {"grant": "Grant " + ok("plan_read", key="large")["parts"][0]["grant"]}
     if op == "replace_key_policy":
         return {".rights": ["read"]}
+    if op == "replace_object_tags":
+        return {".tags": {}}
     if op == "replace_key_user":
         return {".user": "alice"}
     if op == "change_bucket_ownership":
@@ -112,6 +116,8 @@ def needs(op: str) -> Json:
         return IMPORT_NEEDS[op]
     if op == "start_restore":
         return {".source": "probe", ".definition": SAVED_BUCKET}
+    if op in ("delete_objects", "move_objects"):
+        return {".objects": [{"key": ok("put_object", key=fresh())["key"]} | ({"to_key": fresh()} if op == "move_objects" else {})]}
     if op == "plan_rewind":
         return {"bucket": "locks", "to": LONG_AGO}
     if op in ("undelete_object", "restore_version", "version_lock", "change_version_lock"):
@@ -764,6 +770,21 @@ def _(op: str, name: str) -> None:
     assert ok("user_info", name="alice")["users"][0]["quota"] == quota
 
 
+@probe("set_user_key_limit", "name .keys_max")
+def _(op: str, name: str) -> None:
+    assert ok(op, {"name": "alice", ".keys_max": 7})["users"][0]["keys_max"] == 7
+    assert call(op, {"name": "alice", ".keys_max": 7, name: "no good"}).status_code == 400
+
+
+@probe("replace_object_tags", ".tags")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    new = new_version(old["key"])
+    ok("replace_object_tags", old | {".tags": {"team": "kelp"}})
+    assert [ok("object_tags", version)["tags"] for version in (old, new)] == [{"team": "kelp"}, {}]
+    assert call("replace_object_tags", old | {".tags": {"team": "<b>"}}).status_code == 400
+
+
 @probe("user_info", "name")
 def _(op: str, name: str) -> None:
     assert [call(op, name=one).status_code for one in ("alice", "none")] == [200, 404]
@@ -799,7 +820,7 @@ def _(op: str, name: str) -> None:
 def _(op: str, name: str) -> None:
     old = new_version()
     new_version(old["key"], b"newer")
-    response = call(op, old | ({".legal_hold": True} if op == "change_version_lock" else {}))
+    response = call(op, old | {"change_version_lock": {".legal_hold": True}, "replace_object_tags": {".tags": {}}}.get(op, {}))
     if op in ("restore_version", "chunks"):
         assert response.json().get("etag") == md5(BODY) or response.json()["size"] == len(BODY)
     else:
@@ -857,6 +878,31 @@ def _(op: str, name: str) -> None:
     assert name != ".confirm_compliance" or call(op, given | {name: False}).json()["error"] == "would_be_irreversible"
     answer = ok(op, given)
     assert {field: answer.get(field) for field in shown} == shown and answer == ok("bucket_versioning", bucket=given["bucket"])
+
+
+@probe("download_zip", "prefix select")
+def _(op: str, name: str) -> None:
+    value, names = {"prefix": ("list/", ["a", "b/c"]), "select": (["list/b/", "probed"], ["list/b/c", "probed"])}[name]
+    assert zipfile.ZipFile(io.BytesIO(call(op, {name: value}).content)).namelist() == names
+
+
+@probe("delete_objects", ".objects .key .version_id")
+def _(op: str, name: str) -> None:
+    old = new_version()
+    new_version(old["key"], b"newer")
+    deleted = {field: old[field] for field in ("key", "version_id") if field == "key" or name == ".version_id"}
+    assert ok(op, {".objects": [deleted]}, bucket="locks")["done"] == 1
+    found = [call("read_object", old).ok, call("read_object", bucket="locks", key=old["key"]).ok]
+    assert found == [name != ".version_id", name == ".version_id"]
+
+
+@probe("move_objects", ".objects .key .to_key .to_bucket .replace")
+def _(op: str, name: str) -> None:
+    move = needs(op)[".objects"][0]
+    ok("put_object", bucket="locks", key=move["to_key"], body=b"older")
+    given = {".objects": [move], ".to_bucket": "locks"}
+    assert [ok(op, given | {".replace": replace})["done"] for replace in (False, True)] == [0, 1]
+    assert call("read_object", bucket="locks", key=move["to_key"]).content == BODY and not call("read_object", key=move["key"]).ok
 
 
 probe.check_complete()

@@ -274,6 +274,7 @@ def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
         "put /v1/buckets/{bucket}/ownership": {"object_ownership": "ObjectWriter"},
         "put /v1/buckets/{bucket}/versioning": {"versioning": "enabled"},
         "put /v1/buckets/{bucket}/lock/{key}": {"legal_hold": True},
+        "put /v1/buckets/{bucket}/tags/{key}": {"tags": {}},
         "put /v1/keys/{id}/policy": {"rights": ["admin"]},
         "put /v1/buckets/{bucket}/policy": {"public_prefix": "", "confirm_public": True},
     }
@@ -360,13 +361,13 @@ with check("of all gRPC methods, it may only list its own buckets"):
     listed = calls.ask("Buckets.List", {}).message
     assert "others" in listed and BUCKET not in listed, listed
 
-with check("another user sees no bucket and nothing of the cluster, and is told that the name is taken"):
+with check("another user has its own keys, sees no bucket and nothing of the cluster, and is told that the name is taken"):
     for answers, allowed, taken in (
         (every_s3_operation(S3(S3_URLS[0], NEIGHBOUR), KEPT["in/"]), "ListBuckets", "BucketAlreadyExists"),
-        (every_route(Rest(REST_URLS[0], NEIGHBOUR), KEPT["in/"]), "list_buckets live ready metrics openapi", "409 bucket_taken"),
+        (every_route(Rest(REST_URLS[0], NEIGHBOUR), KEPT["in/"]), "list_keys create_key list_buckets live ready metrics openapi", "409 bucket_taken"),
         (every_method(Grpc(REST_URLS[0], NEIGHBOUR), KEPT["in/"]), "Buckets.List", "ALREADY_EXISTS"),
     ):
-        assert_only(allowed, ((name, answer) for name, answer in answers if answer.verdict != taken))
+        assert_only(allowed, ((name, answer) for name, answer in answers if answer.verdict not in (taken, "409 key_in_use")))
     assert S3(S3_URLS[0], NEIGHBOUR).send("GET", "/").texts("Name") == []
 
 with check("the refused requests have changed nothing"):

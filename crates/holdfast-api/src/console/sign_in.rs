@@ -11,6 +11,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::is_secret_of;
 use holdfast_objects::access::tickets::SESSIONS;
 use holdfast_objects::access::{Caller, RequestSource};
+use holdfast_objects::error::RequestError;
 use holdfast_s3::encoding::time::iso_date;
 use http::header::{CACHE_CONTROL, HeaderValue, SET_COOKIE};
 use http::request::Parts;
@@ -49,7 +50,7 @@ pub(crate) async fn sign_in(
     let (head, body) = request.into_parts();
     check_sign_in(&authenticator, &head)?;
     let credentials: Credentials = document(body).await?;
-    let Some(caller) = verified(&authenticator, &credentials).await? else {
+    let Some(caller) = verified(&authenticator, &head, &credentials).await? else {
         tokio::time::sleep(REFUSED_AFTER).await;
         return Err(Problem::new(
             StatusCode::FORBIDDEN,
@@ -76,6 +77,7 @@ pub(super) async fn begin_session(
     head: &Parts,
     caller: &Caller,
 ) -> Result<Response, Problem> {
+    audit_client(head, caller);
     let ticket = authenticator.verifier.ticket(caller.subject(), SESSIONS).await?;
     let client = match caller.temporary {
         Some(_) => caller.principal.as_str(),
@@ -110,6 +112,36 @@ pub(crate) async fn current_session(
     ))
 }
 
+/// `POST /console/session/key`: returns the temporary key behind a sign-in at a provider, for use in programs. It has
+/// the rights and the end of that sign-in, so nothing grows.
+pub(crate) async fn session_key(
+    State(authenticator): State<Arc<RestAuthenticator>>,
+    Extension(source): Extension<RequestSource>,
+    request: Request<Body>,
+) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    let session = valid_session(&authenticator, &head)?;
+    authenticator.verifier.require_private(&source)?;
+    let caller = authenticator.caller(&session, &source).await?;
+    source.audit_client(&caller);
+    let Some(temporary) = caller.temporary else {
+        return Err(Problem::bad_request(
+            "this session has no temporary key",
+            "use the key with which you signed in",
+        ));
+    };
+    let issued = authenticator.verifier.issue(temporary.token.clone()).await;
+    let (key, _) = issued.map_err(RequestError::from)?;
+    let body = json!({
+        "status": "success",
+        "access_key_id": key.id,
+        "secret_access_key": key.secret,
+        "session_token": key.token,
+        "expires": iso_date(key.until_s * 1_000),
+    });
+    Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
+}
+
 /// `DELETE /console/session`: signs out.
 pub(crate) async fn sign_out(
     State(authenticator): State<Arc<RestAuthenticator>>,
@@ -117,6 +149,9 @@ pub(crate) async fn sign_out(
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let session = valid_session(&authenticator, &head)?;
+    if let Ok(caller) = authenticator.caller(&session, &RequestSource::default()).await {
+        audit_client(&head, &caller);
+    }
     authenticator.sessions.sign_out(&session, unix_ms());
     // The browser must lose its cookie even if no majority can store the sign-out.
     let everywhere = !authenticator.shares_sessions()
@@ -128,6 +163,12 @@ pub(crate) async fn sign_out(
     Ok(response)
 }
 
+fn audit_client(head: &Parts, caller: &Caller) {
+    if let Some(source) = head.extensions.get::<RequestSource>() {
+        source.audit_client(caller);
+    }
+}
+
 fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Session, Problem> {
     match check_script(&authenticator.sessions, head, unix_ms()) {
         SessionCookie::Valid(session) => Ok(session),
@@ -137,7 +178,7 @@ fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Sess
 }
 
 /// The client with these credentials. `None` if they are wrong.
-async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Result<Option<Caller>, Problem> {
+async fn verified(authenticator: &RestAuthenticator, head: &Parts, given: &Credentials) -> Result<Option<Caller>, Problem> {
     // No policy applies to signing in, so the source of the request does not matter.
     let source = RequestSource::default();
     if !given.admin_token.is_empty() {
@@ -152,6 +193,9 @@ async fn verified(authenticator: &RestAuthenticator, given: &Credentials) -> Res
         .client
         .access_key(given.access_key_id.trim())
         .await?;
+    if let Some((request, key)) = head.extensions.get::<RequestSource>().zip(key.as_ref()) {
+        request.audit(|record| record.claimed_key.clone_from(&key.id));
+    }
     // Spaces around a secret mostly come from pasting it, but a chosen secret may have them.
     let secret = given.secret_access_key.as_str();
     let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
@@ -164,6 +208,9 @@ fn signed_in(authenticator: &RestAuthenticator, head: &Parts, caller: &Caller, s
         "status": "success",
         "principal": caller.temporary.as_ref().map_or(&caller.principal, |key| &key.token.name),
         "manages_keys": caller.manages_keys,
+        "manages_own_keys": caller.manages_own_keys(),
+        "user": caller.user.as_deref(),
+        "temporary": caller.temporary.is_some(),
         "limited": caller.is_limited(),
         "until": iso_date(session.until_ms),
         "region": authenticator.region,

@@ -41,11 +41,13 @@ pub(super) async fn admit(State(app): App, path: MatchedPath, request: Request, 
         (
             "GET" | "HEAD",
             "/v1/buckets"
+                | "/v1/audit/records"
                 | "/v1/buckets/{bucket}/objects"
                 | "/v1/buckets/{bucket}/uploads/{*key}"
                 | "/v1/buckets/{bucket}/versions"
                 | "/v1/buckets/{bucket}/rewind"
-        ) | (_, "/v1/buckets/{bucket}/expirations")
+        ) | ("GET" | "HEAD", "/v1/keys")
+            | (_, "/v1/buckets/{bucket}/expirations" | "/v1/buckets/{bucket}/delete")
     );
     let tenant = head.extensions.get().filter(|_| is_costly).map(Caller::tenant);
     let is_read = head.method.is_safe();
@@ -114,6 +116,8 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
             let depends_on = if kind.name == BUCKET_TAGS.name { Body } else { Head };
             (WantedAction::on_bucket(kind.put_action), depends_on)
         }
+        (&Method::PUT, "/tags/{*key}") => (WantedAction::on_object("PutObjectTagging", key), Body),
+        (&Method::POST, "/delete" | "/move") => (WantedAction::delete(""), Body),
         (&Method::POST, "/expirations") => (WantedAction::list("", "", 1_000), Head),
         (&Method::POST, "/objects") => (WantedAction::put_with("", &head.headers), Body),
         (&Method::POST, "/uploads/{*key}") => (WantedAction::put_with(key, &head.headers), Body),

@@ -197,6 +197,16 @@ pub struct UserQuotaJson {
     pub buckets: Option<u64>,
 }
 
+/// How many access keys a user may have and still create another itself
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct KeyLimit {
+    /// 0: only operators create and delete its keys. Absent or null: the default, which is 20
+    #[cfg_attr(feature = "openapi", schema(maximum = 18446744073709551615u64))]
+    pub keys_max: Option<u64>,
+}
+
 /// A user, what it stores, and its limits
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -208,6 +218,9 @@ pub struct UserJson {
     pub buckets: u64,
     /// How many buckets it may have, by its quota or by default
     pub buckets_max: u64,
+    /// With this many access keys, it cannot create another itself. 0: only operators create and delete its keys
+    #[serde(default)]
+    pub keys_max: u64,
     /// Number of objects in its buckets. Null if they cannot be counted now
     pub objects: Option<u64>,
     /// Bytes that count against its quota. Null if they cannot be counted now

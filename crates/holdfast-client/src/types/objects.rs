@@ -143,6 +143,34 @@ pub struct KeyInfo {
     pub holders_unheard: Vec<NodeJson>,
     /// The version vector of each replica that answered
     pub clocks: Vec<Clock>,
+    /// When a lifecycle rule will delete the current version. Only the route `meta` reports it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(format = DateTime, required = false, nullable = false))]
+    pub expires: Option<String>,
+}
+
+/// All tags that an object shall have
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewObjectTags {
+    /// At most 10. Keys and values have letters, digits, spaces and characters of `_.:/=+-@`
+    pub tags: BTreeMap<String, String>,
+}
+
+/// The tags of an object
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = ObjectTags))]
+pub struct ObjectTagsJson {
+    pub status: Success,
+    pub bucket: String,
+    pub key: String,
+    /// The version that has the tags. Absent in a bucket that never had versioning
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub version_id: Option<String>,
+    pub tags: BTreeMap<String, String>,
 }
 
 /// An object in a page

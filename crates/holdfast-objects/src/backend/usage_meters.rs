@@ -105,6 +105,8 @@ pub(crate) struct UsageMeters {
     pub(crate) meters: PerKey<QuotaScope, UsageMeter>,
     /// Held while a user gets a new bucket, so that concurrent requests do not all see room for one.
     pub(crate) new_buckets: PerKey<Arc<str>, tokio::sync::Mutex<()>>,
+    /// Held while a user creates an access key, for the same reason.
+    pub(crate) new_keys: PerKey<Arc<str>, tokio::sync::Mutex<()>>,
     pub(crate) reports: PerKey<BucketId, tokio::sync::Mutex<()>>,
 }
 

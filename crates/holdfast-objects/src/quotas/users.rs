@@ -21,12 +21,15 @@ use super::usage::usage_of;
 use crate::access::Caller;
 use crate::backend::Backend;
 use crate::backend::usage_meters::StoredUsage;
+use crate::buckets::versioning::require_versions_level;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::page_of_keys;
 
 pub(crate) const SETTING_PREFIX: &str = "user-quota/";
 /// Every server holds all buckets in memory, and a listing reads them all, so one user must not slow that down.
 const BUCKETS_DEFAULT: u64 = 1_000;
+/// Leaves room for a key for each of a team's programs, and for replacing them one by one.
+const KEYS_DEFAULT: u64 = 20;
 /// How long to wait for the last deletions to reach the slowest home, before the object count is trusted.
 const COUNT_LAG: Duration = Duration::from_secs(1);
 
@@ -40,6 +43,9 @@ pub struct UserQuota {
     /// The user's default limit. It is fixed when a user with at least half of [`BUCKETS_DEFAULT`] asks
     /// for another bucket, so a user who had more before there was a limit has room to grow.
     pub default_buckets: Option<u64>,
+    /// With this many access keys, the user cannot create another itself. 0: only operators manage its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
 }
 
 impl UserQuota {
@@ -53,6 +59,10 @@ impl UserQuota {
     pub fn buckets_max(self, owned: usize) -> u64 {
         let limit = self.buckets.or(self.default_buckets);
         limit.unwrap_or_else(|| BUCKETS_DEFAULT.max(2 * owned as u64))
+    }
+
+    pub fn keys_max(self) -> u64 {
+        self.keys.unwrap_or(KEYS_DEFAULT)
     }
 
     fn parse(stored: Option<&Arc<str>>) -> BackendResult<Self> {
@@ -118,16 +128,24 @@ async fn change_user_quota(
     Ok(())
 }
 
-/// Replaces the limits that an operator sets. The caller must have checked that the client is an operator.
+/// Replaces the limits on data and buckets. The caller must have checked that the client is an operator.
 pub async fn set_user_quota(backend: &Backend, user: &str, new: UserQuota) -> BackendResult<()> {
     if new != UserQuota::default() {
         backend.require_sharing_level()?;
     }
     let change = |old: UserQuota| UserQuota {
         default_buckets: old.default_buckets,
+        keys: old.keys,
         ..new
     };
     change_user_quota(backend, user, change).await
+}
+
+/// Replaces the user's limit of keys. The caller must have checked that the client is an operator.
+pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> BackendResult<()> {
+    // An older member would drop the limit when it changes the quota.
+    require_versions_level(backend)?;
+    change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
 
 /// A node holds all buckets in memory. A gateway has to read them.

@@ -72,6 +72,11 @@ impl Tags {
         Self::of_root(xml::parse(document, "Tagging")?, OF_OBJECT_MAX)?.with_allowed_characters()
     }
 
+    /// New tags of an object, if they are valid.
+    pub fn for_object(pairs: Vec<(String, String)>) -> S3Result<Self> {
+        Self::checked(pairs, OF_OBJECT_MAX)?.with_allowed_characters()
+    }
+
     pub(crate) fn with_allowed_characters(self) -> S3Result<Self> {
         let refusal = self.character_errors().next();
         refusal.map_or(Ok(self), Err)

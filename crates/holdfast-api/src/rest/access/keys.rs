@@ -9,8 +9,12 @@ use holdfast_core::types::bucket::{AccessKey, KeyState, key_id};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
+use holdfast_objects::access::Caller;
+use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings};
+use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
+use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
@@ -22,7 +26,7 @@ use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchKey, ReadFaults, WriteFaults};
-use crate::rest::{App, By};
+use crate::rest::{App, By, RestState};
 
 /// The access key in a path.
 #[derive(Deserialize, IntoParams)]
@@ -35,14 +39,17 @@ pub(crate) struct AccessKeyPath {
 
 /// List access keys
 ///
-/// Returns no secrets. Needs the admin token or the root key.
+/// Returns no secrets. Needs the admin token or the root key. A user's key without a policy gets the keys of that user.
 #[utoipa::path(
     get, path = "/v1/keys", operation_id = "list_keys", tag = "keys",
     responses((status = 200, description = "All access keys", body = Keys), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<Keys>> {
-    caller.require_key_manager()?;
-    let keys = app.backend.client.access_keys().await?;
+    let keys = if caller.manages_keys {
+        app.backend.client.access_keys().await?
+    } else {
+        KeyOwner::of(&app.backend, &caller)?.list().await?
+    };
     Ok(SortedJson(Keys {
         status: Success::Success,
         keys: keys
@@ -55,7 +62,7 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 /// Create an access key
 ///
 /// Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs the admin
-/// token or the root key.
+/// token or the root key. A user's key without a policy may create keys for that user, which expire no later than itself.
 #[utoipa::path(
     post, path = "/v1/keys", operation_id = "create_key", tag = "keys",
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
@@ -65,7 +72,9 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
     )
 )]
 pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
-    caller.require_key_manager()?;
+    if !caller.manages_keys {
+        return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
+    }
     let new: NewKey = document(body).await?;
     let has_chosen_id = new.access_key_id.is_some();
     let mut key = key_of(new, &app.backend)?;
@@ -93,9 +102,34 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
             "choose another id",
         ));
     }
+    created(&app.backend, &caller, key).await
+}
+
+async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<AccessKey> {
+    KeyOwner::of(&app.backend, caller)?;
+    // A thief could delay the body until the stolen key is revoked, and then get a new one.
+    let verifier = &app.authenticator.verifier;
+    let ticket = verifier.ticket(caller.subject(), LONG_REQUESTS).await?;
+    let new: NewKey = document(body).await?;
+    let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
+    let caller = caller.ok_or_else(revocation)?;
+    // A chosen id could be one that a policy or a role names, and its refusal would reveal the ids of others.
+    if new.access_key_id.is_some() || new.secret_access_key.is_some() {
+        caller.require_operator()?;
+    }
+    let key = key_of(new, &app.backend)?;
+    Ok(KeyOwner::of(&app.backend, &caller)?.create(key).await?)
+}
+
+async fn created(backend: &Backend, caller: &Caller, key: AccessKey) -> ApiResult {
+    caller.source.audit(|record| {
+        let user = key.user.as_ref().map(|user| format!(", user {user}")).unwrap_or_default();
+        let policy = key.policy.as_ref().map_or("", |_| ", with a policy");
+        (record.subject, record.detail) = (key.id.clone(), format!("named {}{user}{policy}", key.name));
+    });
     let response = SortedJson(KeyCreated {
         status: Success::Success,
-        key: key_json(&key, key_warnings(&app.backend, &key).await),
+        key: key_json(&key, key_warnings(backend, &key).await),
         secret_access_key: key.secret,
     });
     Ok((StatusCode::CREATED, response).into_response())
@@ -126,6 +160,8 @@ pub(crate) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
 }
 
 /// Delete an access key
+///
+/// A user's key without a policy may delete the other keys of that user.
 #[utoipa::path(
     delete, path = "/v1/keys/{id}", operation_id = "delete_key", tag = "keys", params(AccessKeyPath),
     responses(
@@ -134,7 +170,11 @@ pub(crate) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
     )
 )]
 pub(crate) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, |key| key.state = KeyState::Deleted).await
+    if caller.manages_keys {
+        return change(state, caller, id, |key| key.state = KeyState::Deleted).await;
+    }
+    let deleted = KeyOwner::of(&state.backend, &caller)?.delete(&id.id).await?;
+    changed(&state.backend, &id.id, deleted).await
 }
 
 /// Policies name users and access keys in the same way, so no user may be named like a key.
@@ -166,6 +206,7 @@ pub(crate) async fn replace_user(
     caller.require_key_manager()?;
     let KeyUser { user } = document(body).await?;
     check_user(&state.backend.client, &user).await?;
+    caller.source.audit(|record| record.detail = format!("user {user}"));
     change(state, caller, id, |key| key.user = Some(user.as_str().into())).await
 }
 
@@ -241,7 +282,11 @@ async fn change(
             "use another access key for this client",
         ));
     }
-    let Some(key) = edit_key(&app.backend.client, &id, edit).await? else {
+    changed(&app.backend, &id, edit_key(&app.backend.client, &id, edit).await?).await
+}
+
+async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResult<SortedJson<KeyChanged>> {
+    let Some(key) = key else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_key",
@@ -252,7 +297,7 @@ async fn change(
 
     Ok(SortedJson(KeyChanged {
         status: Success::Success,
-        key: key_json(&key, key_warnings(&app.backend, &key).await),
+        key: key_json(&key, key_warnings(backend, &key).await),
     }))
 }
 

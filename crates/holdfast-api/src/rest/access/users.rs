@@ -3,11 +3,13 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use holdfast_client::types::access::{UserJson, UserList, UserQuotaJson};
+use holdfast_client::types::access::{KeyLimit, UserJson, UserList, UserQuotaJson};
 use holdfast_client::types::status::Success;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::quotas::users::{UserBuckets, UserQuota, UserUsage, all_users, set_user_quota, user_usage};
+use holdfast_objects::quotas::users::{
+    UserBuckets, UserQuota, UserUsage, all_users, set_keys_max, set_user_quota, user_usage,
+};
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;
@@ -36,6 +38,7 @@ fn user_json(user: &UserUsage) -> UserJson {
         name: user.name.to_string(),
         buckets: user.buckets as u64,
         buckets_max: user.quota.buckets_max(user.buckets),
+        keys_max: user.quota.keys_max(),
         objects: used.map(|used| used.objects),
         bytes: used.map(|used| used.bytes),
         quota: UserQuotaJson {
@@ -132,9 +135,36 @@ pub(crate) async fn set_quota(
         bytes: new.bytes,
         objects: new.objects,
         buckets: new.buckets,
-        default_buckets: None,
+        ..UserQuota::default()
     };
     set_user_quota(&app.backend, &name, quota).await?;
+    let answer = user_list(&app.backend, user).await;
+    answer.map_err(|error| Problem::from(error).with_unknown_state())
+}
+
+/// Replace a user's limit of access keys
+///
+/// It binds only the user: an operator may give it more keys. Keys beyond a new limit stay.
+#[utoipa::path(
+    put, path = "/v1/users/{name}/key-limit", operation_id = "set_user_key_limit", tag = "keys", params(UserInPath),
+    request_body(content = KeyLimit, example = json!({"keys_max": 5})),
+    responses(
+        (status = 200, description = "The user", body = UserList),
+        BadRequest, NoSuchName, AnyConflict, WriteFaults,
+    )
+)]
+pub(crate) async fn set_key_limit(
+    State(app): App,
+    caller: By,
+    Path(UserInPath { name }): Path<UserInPath>,
+    body: Body,
+) -> ApiResult<SortedJson<UserList>> {
+    caller.require_operator()?;
+    // A forgotten body must not lift the limit.
+    let new = document::<Option<KeyLimit>>(body).await?;
+    let new = new.ok_or_else(|| Problem::bad_request("the body has no limit", "send it, or {} for the default"))?;
+    let user = only(&app.backend, &name).await?;
+    set_keys_max(&app.backend, &name, new.keys_max).await?;
     let answer = user_list(&app.backend, user).await;
     answer.map_err(|error| Problem::from(error).with_unknown_state())
 }

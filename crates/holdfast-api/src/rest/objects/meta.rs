@@ -4,8 +4,11 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use holdfast_client::types::objects::KeyInfo;
 use holdfast_client::types::status::ProblemJson;
+use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::WantedAction;
+use holdfast_objects::operations::ObjectRef;
+use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -14,7 +17,7 @@ use super::object::{ReadOptions, with_context};
 use super::object_json::key_info;
 use super::put::Target;
 use super::version_query::VersionQuery;
-use crate::json::SortedJson;
+use crate::json::{SortedJson, time};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{BadRequest, ReadFaults};
 use crate::rest::query::Query;
@@ -66,6 +69,17 @@ pub(crate) async fn read(
     } else {
         StatusCode::OK
     };
-    let response = (status, SortedJson(key_info(object, &got, &token))).into_response();
-    Ok(with_context(response, &token))
+    let mut info = key_info(object, &got, &token);
+    if let (Some(sibling), None) = (got.record.visible(), &version) {
+        info.expires = expiry_ms(object, sibling).await.map(time);
+    }
+    Ok(with_context((status, SortedJson(info)).into_response(), &token))
+}
+
+/// Like S3's `x-amz-expiration`, the time is left out if the rules or the tags cannot be read.
+async fn expiry_ms(object: ObjectRef<'_>, sibling: &Sibling) -> Option<u64> {
+    let rules = object.backend.rules_of::<LifecycleRules>(object.bucket).await.ok()??;
+    let tags = object.changed_tags().await.ok()?.of(sibling);
+    let expiration = object.expiration(&rules, sibling.content.size, sibling.modified_ms(), &tags)?;
+    Some(expiration.at_ms)
 }

@@ -55,6 +55,7 @@ pub(crate) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> 
         stand_ins: names.nodes(&got.stand_ins),
         holders_unheard: names.nodes(&got.holders_unheard),
         clocks: clocks(&names, &got.clocks),
+        expires: None,
     }
 }
 

@@ -5,10 +5,10 @@ use reqwest::Method;
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::access::{
-    KeyChanged, KeyCreated, KeyRights, KeyUser, Keys, NewKey, NewRole, ProviderJson, ProviderList, RoleList, UserList,
-    UserQuotaJson,
+    KeyChanged, KeyCreated, KeyLimit, KeyRights, KeyUser, Keys, NewKey, NewRole, ProviderJson, ProviderList, RoleList,
+    UserList, UserQuotaJson,
 };
-use crate::types::secrets::{EncryptionKeyList, NewSecret, SecretList, SecretReplaced};
+use crate::types::secrets::{EncryptionKeyList, NewSecret, SecretFingerprints, SecretList, SecretReplaced};
 
 impl RestClient {
     pub async fn keys(&self) -> Result<RestAnswer<Keys>, Error> {
@@ -62,9 +62,15 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["users", name])).await
     }
 
-    /// Replaces all limits of a user.
+    /// Replaces a user's limits on data and buckets.
     pub async fn set_user_quota(&self, name: &str, quota: &UserQuotaJson) -> Result<RestAnswer<UserList>, Error> {
         self.ask(Call::new(Method::PUT, &["users", name, "quota"]).json(quota))
+            .await
+    }
+
+    /// Sets up to how many access keys a user may create itself.
+    pub async fn set_user_key_limit(&self, name: &str, limit: &KeyLimit) -> Result<RestAnswer<UserList>, Error> {
+        self.ask(Call::new(Method::PUT, &["users", name, "key-limit"]).json(limit))
             .await
     }
 
@@ -96,6 +102,11 @@ impl RestClient {
     /// The secrets of the cluster, without their values.
     pub async fn secrets(&self) -> Result<RestAnswer<SecretList>, Error> {
         self.ask(Call::new(Method::GET, &["secrets"])).await
+    }
+
+    /// Lets an operator compare secrets with the stored ones.
+    pub async fn secret_fingerprints(&self) -> Result<RestAnswer<SecretFingerprints>, Error> {
+        self.ask(Call::new(Method::GET, &["secrets", "fingerprints"])).await
     }
 
     /// `name` is one of [`RestClient::secrets`], or the id of an access key.

@@ -1,10 +1,10 @@
-//! The routes for versions and locks. A method about one version takes it from [`HfUri::version`].
+//! The routes for versions, and for their locks and tags. A method about one version takes it from [`HfUri::version`].
 
 use reqwest::Method;
 
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
-use crate::types::objects::{ObjectPage, WriteResultJson};
+use crate::types::objects::{NewObjectTags, ObjectPage, ObjectTagsJson, WriteResultJson};
 use crate::types::versions::{
     LockChange, LockJson, RewindPlan, Undeleted, VersionPageJson, VersioningAnswer, VersioningUpdate,
 };
@@ -115,6 +115,22 @@ impl RestClient {
         let path = ["buckets", &version.bucket, "objects", key_segment(version)?];
         let query = version_query(version, bypass_governance);
         self.ask(Call::new(Method::DELETE, &path).query(&query).repeatable())
+            .await
+    }
+
+    pub async fn object_tags(&self, of: &HfUri) -> Result<RestAnswer<ObjectTagsJson>, Error> {
+        let path = ["buckets", &of.bucket, "tags", key_segment(of)?];
+        self.ask(Call::new(Method::GET, &path).query(&version_query(of, false)))
+            .await
+    }
+
+    pub async fn replace_object_tags(
+        &self,
+        of: &HfUri,
+        new: &NewObjectTags,
+    ) -> Result<RestAnswer<ObjectTagsJson>, Error> {
+        let path = ["buckets", &of.bucket, "tags", key_segment(of)?];
+        self.ask(Call::new(Method::PUT, &path).query(&version_query(of, false)).json(new))
             .await
     }
 

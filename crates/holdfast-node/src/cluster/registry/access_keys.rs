@@ -36,12 +36,15 @@ impl ClusterClient {
 
     /// All access keys that are not deleted, the root key first.
     pub async fn access_keys(&self) -> Result<Vec<AccessKey>, ReadFault> {
-        let entries = self.read_entries("k/").await?;
-        let keys = entries.into_iter().filter_map(|entry| match entry {
-            RegistryEntry::Key(key) if key.state != KeyState::Deleted => Some(key),
-            _ => None,
-        });
+        let mut keys = self.stored_access_keys().await?;
+        keys.retain(|key| key.state != KeyState::Deleted);
         Ok(std::iter::once(self.root_key().await?).chain(keys).collect())
+    }
+
+    /// All access keys in the registry, including deleted ones. The root key is not among them.
+    pub async fn stored_access_keys(&self) -> Result<Vec<AccessKey>, ReadFault> {
+        let entries = self.read_entries("k/").await?;
+        Ok(entries.iter().filter_map(|entry| key_in(Some(entry))).collect())
     }
 
     /// The root key. It cannot be disabled. Its id and its first secret are in the cluster file.

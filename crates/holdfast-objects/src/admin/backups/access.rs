@@ -72,6 +72,8 @@ pub(super) struct SavedQuota {
     objects: Option<u64>,
     buckets: Option<u64>,
     default_buckets: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keys: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -275,12 +277,14 @@ impl SavedQuota {
             objects,
             buckets,
             default_buckets,
+            keys,
         } = quota;
         Self {
             bytes,
             objects,
             buckets,
             default_buckets,
+            keys,
         }
     }
 
@@ -290,6 +294,7 @@ impl SavedQuota {
             objects: self.objects,
             buckets: self.buckets,
             default_buckets: self.default_buckets,
+            keys: self.keys,
         }
     }
 }

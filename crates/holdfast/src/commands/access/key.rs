@@ -21,7 +21,8 @@ use crate::terminal::print::{Printer, escape_control, print_warnings, short_date
 pub enum KeyCommand {
     /// Create a key and print it. The secret is not shown again
     ///
-    /// Without --user, --rights or --policy, the key has all rights in all buckets.
+    /// Without --user, --rights or --policy, the key has all rights in all buckets. A key that a
+    /// user creates always belongs to that user.
     Create {
         /// Name of the key, for people. Default: that of its user, or its id
         #[arg(required_unless_present_any = ["user", "id"])]
@@ -105,7 +106,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
                 ..NewKey::default()
             };
-            let created = create(&rest.client()?, new, limits.rights()?).await?;
+            let created = create(&rest.client_or_key()?, new, limits.rights()?).await?;
             print_warnings(&created.key.warnings);
             let mut lines = format!(
                 "export AWS_ACCESS_KEY_ID={}",
@@ -126,7 +127,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
         KeyCommand::User(args) => set_user(&args, &mut out).await?,
         KeyCommand::List { rest } => {
-            let answer = rest.client()?.keys().await?;
+            let answer = rest.client_or_key()?.keys().await?;
             let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
             for key in field!(answer.keys).items() {
                 if json {
@@ -163,7 +164,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
             print_state(&id, "enabled", &mut out)?;
         }
         KeyCommand::Delete { id, rest } => {
-            rest.client()?.delete_key(&id).await?;
+            rest.client_or_key()?.delete_key(&id).await?;
             print_state(&id, "deleted", &mut out)?;
         }
     }
@@ -191,8 +192,10 @@ async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Re
     let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
     let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
         || differs(&new.secret_access_key, &created.secret_access_key);
+    // A user need not name itself to get a key of its own.
+    let ignores_user = new.user.is_some() && created.key.user != new.user;
     // An earlier release may ignore the limits. The secret of such a key must not be handed out.
-    if (is_limited && created.key.policy.is_none()) || created.key.user != new.user || ignores_choice {
+    if (is_limited && created.key.policy.is_none()) || ignores_user || ignores_choice {
         let id = &created.key.access_key_id;
         let changes = match rest.delete_key(id).await {
             Ok(_) => Changes::None,

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
-use holdfast_client::types::access::{UserJson, UserList, UserQuotaJson};
+use holdfast_client::types::access::{KeyLimit, UserJson, UserList, UserQuotaJson};
 use serde_json::Value;
 
 use crate::byte_size::show_bytes;
@@ -36,14 +36,17 @@ pub struct UserSetArgs {
     #[arg(long, value_name = "COUNT", value_parser = count)]
     quota_objects: Option<OrOff<u64>>,
     /// Refuse new buckets beyond this number; or default, which is 1000
-    #[arg(long, value_name = "COUNT", value_parser = buckets_max)]
+    #[arg(long, value_name = "COUNT", value_parser = count_or_default)]
     max_buckets: Option<OrOff<u64>>,
+    /// The user may create its own keys up to this number; or default, which is 20. With 0, only operators manage them
+    #[arg(long, value_name = "COUNT", value_parser = count_or_default)]
+    max_keys: Option<OrOff<u64>>,
     #[command(flatten)]
     rest: RestArgs,
 }
 
-/// Parses `--max-buckets`. It takes `default` instead of `off`, because there is always a limit.
-fn buckets_max(text: &str) -> Result<OrOff<u64>, &'static str> {
+/// Parses `--max-buckets` and `--max-keys`. They take `default` instead of `off`, because there is always a limit.
+fn count_or_default(text: &str) -> Result<OrOff<u64>, &'static str> {
     if text.trim().eq_ignore_ascii_case("default") {
         return Ok(OrOff(None));
     }
@@ -73,7 +76,10 @@ pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
 /// Limits that no flag names stay as they are.
 async fn set(args: &UserSetArgs) -> Result<RestAnswer<UserList>, Failure> {
     let rest = args.rest.client()?;
-    let before = rest.user(&args.name).await?;
+    let before = match args.max_keys {
+        Some(OrOff(keys_max)) => rest.set_user_key_limit(&args.name, &KeyLimit { keys_max }).await?,
+        None => rest.user(&args.name).await?,
+    };
     if args.quota.or(args.quota_objects).or(args.max_buckets).is_none() {
         return Ok(before);
     }
