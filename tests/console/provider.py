@@ -1,13 +1,15 @@
 """Signing in to the console at an OpenID Connect provider, behind a load balancer."""
 
 import http.client
+import re
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import boto3
 import nodes
 import objects
 from browser import Browser, overflows, picture, sign_in, violations
-from harness import ACCESS_KEY, REST_ENDPOINTS, SECRET_KEY, WORK, check, run
+from harness import ACCESS_KEY, REST_ENDPOINTS, S3_ENDPOINTS, SECRET_KEY, WORK, check, run
 from oidc_provider import CLIENT_ID, CLIENT_SECRET, Provider
 from playwright.sync_api import expect
 
@@ -34,12 +36,25 @@ def provider(opened: Browser) -> None:
     objects.rest("POST", "/v1/buckets", b'{"name": "reports"}', content_type="application/json")
     (WORK / "client-secret").write_text(f"\ufeff{CLIENT_SECRET}\r\n")
     run(nodes.BINARY, *f"oidc set corp --issuer {corp.issuer} --client-id {CLIENT_ID} --console --client-secret-file client-secret".split())
-    run(nodes.BINARY, *"role set analysts --trust group:corp:readers --bucket reports --rights read".split())
-    with opened.page(REST_ENDPOINTS[0], "narrow") as page, check("the operator sees providers and roles, but no client secret"):
+    with opened.page(REST_ENDPOINTS[0], "narrow") as page, check("the operator sets providers and roles, and sees no client secret"):
         sign_in(page, ACCESS_KEY, SECRET_KEY)
-        page.goto("/console/keys")
-        page.get_by_text("analysts trusts group:corp:readers").wait_for()
-        page.get_by_text(corp.issuer).wait_for()
+        page.goto("/console/roles")
+        page.get_by_role("button", name="Delete corp").click()
+        page.get_by_label("Type corp to go on").fill("corp")
+        page.keyboard.press("Enter")
+        page.get_by_text("There is no provider yet").wait_for()
+        page.get_by_role("button", name="New provider").click()
+        for label, value in {"Name": "corp", "Issuer": corp.issuer, "Client ID": CLIENT_ID, "Client secret": CLIENT_SECRET}.items():
+            page.get_by_label(label, exact=True).fill(value)
+        page.get_by_text("/console/sign-in/corp").wait_for()
+        assert not (found := violations(page)) and overflows(page) <= 0, found
+        page.get_by_role("button", name="Save the provider").click()
+        page.get_by_role("cell", name=corp.issuer).wait_for()
+        page.get_by_role("button", name="New role").click()
+        for label, value in {"Name": "analysts", "Its name or ID": "readers", "Buckets, with commas": "reports"}.items():
+            page.get_by_label(label, exact=True).fill(value)
+        page.get_by_role("button", name="Save the role").click()
+        page.get_by_text("group at corp: readers").wait_for()
         picture(page, "roles-narrow-light", full=True)
         assert not (found := violations(page)) and overflows(page) <= 0, found
         assert CLIENT_SECRET not in run(nodes.BINARY, "oidc", "list", "--json")
@@ -62,8 +77,15 @@ def provider(opened: Browser) -> None:
             assert page.url.endswith("/console/buckets/reports")
             page.goto("/console/")
             expect(page.get_by_role("link", name="reports")).to_be_visible()
-            expect(page.locator("nav a")).to_have_text(["Buckets", "Conflicts"])
+            expect(page.locator("nav a")).to_have_text(["Buckets", "Conflicts", "Keys"])
+            page.get_by_role("link", name="Keys").click()
+            page.get_by_role("button", name="Show my temporary key").click()
+            key, secret, token = re.findall(r"=(\S+)", page.locator(".command code").inner_text())
+            program = boto3.client("s3", endpoint_url=S3_ENDPOINTS[0], aws_access_key_id=key, aws_secret_access_key=secret, aws_session_token=token)
+            assert [bucket["Name"] for bucket in program.list_buckets()["Buckets"]] == ["reports"]
+            page.get_by_role("link", name="Buckets").click()
+            page.get_by_role("link", name="reports").wait_for()
             run(nodes.BINARY, "role", "delete", "analysts")
-            page.get_by_role("link", name="reports").click()
+            page.reload()
             button.wait_for()
             opened.assert_no_complaints()

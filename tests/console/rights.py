@@ -44,6 +44,7 @@ def limited_key(page: Page, other: Page) -> None:
     other.get_by_role("link", name="team").click()
     other.get_by_text("may not list").wait_for()
     other.get_by_label("Keys that begin with").fill("2026/")
+    other.keyboard.press("Enter")
     other.get_by_role("link", name="plan.txt").click()
     other.get_by_text("grow kelp").wait_for()
     picture(other, "limited-wide-light")

@@ -33,6 +33,7 @@ BYTES_MAX = 185 * 1024
 FIRST_PICTURE_MS_MAX = 100 if nodes.os.environ.get("HOLDFAST_IDLE") else 1500
 
 PAGES = {
+    "overview": "/console/",
     "ring": "/console/ring",
     "ring-table": "/console/ring?as=table",
     "buckets": "/console/buckets",
@@ -45,6 +46,7 @@ PAGES = {
     "conflict": "/console/conflicts/carts?key=anna.txt",
     "activity": "/console/activity",
     "keys": "/console/keys",
+    "roles": "/console/roles",
 }
 
 # Two seconds of a moving picture, as the browser itself records it.
@@ -128,7 +130,7 @@ def signing_in(opened):
             page.keyboard.press("Enter")
             # The address that was asked for is shown once one is in.
             page.get_by_role("heading", name="Keys", exact=True).wait_for()
-            page.get_by_role("row").filter(has_text="admin-token").get_by_text("never").wait_for()
+            page.get_by_role("row").filter(has_text="always on").wait_for()
             cookie = page.context.cookies()[0]
             assert cookie["httpOnly"] and cookie["sameSite"] == "Strict", cookie
             assert 0 < cookie["expires"] - time.time() <= 15 * 60, cookie
@@ -167,7 +169,7 @@ def signing_in(opened):
             tab.goto(s3_client().generate_presigned_url("get_object", {"Bucket": "photos", "Key": "toss"}))
             assert len(page.context.cookies()) == 5
             for one in (page, tab):
-                one.goto("/console/keys")
+                one.goto("/console/secrets")
                 one.get_by_role("row").filter(has_text="admin-token").wait_for()
                 one.goto("/console/buckets/photos/object?key=sea%2Fkelp.png")
                 assert one.locator(".preview img").evaluate("image => image.decode().then(() => image.naturalWidth)") == 320
@@ -244,14 +246,14 @@ def ring(opened):
             sign_in(page, ACCESS_KEY, SECRET_KEY)
             page.locator(".ring .node").first.focus()
             page.locator(".ring .first").wait_for(state="attached")
-            page.get_by_text("is a home of").wait_for()
+            page.get_by_text("% of the data").wait_for()
             page.get_by_label("Bucket").select_option("photos")
             page.get_by_label("Key", exact=True).fill("sea/kelp.png")
-            page.get_by_text("home 3").wait_for()
-            assert page.locator(".place .mono").count() >= 2
+            page.get_by_text("copy 3").wait_for()
+            assert page.locator(".ring-page details dd code").count() >= 3
             assert page.locator(".ring .key-mark").count() == 1
             page.reload()
-            page.get_by_text("home 3").wait_for()
+            page.get_by_text("copy 3").wait_for()
             picture(page, "ring-key-wide-light")
             opened.assert_no_complaints()
 
@@ -274,7 +276,7 @@ def few_and_many(opened):
                                  or one["y"] + one["height"] <= other["y"] or other["y"] + other["height"] <= one["y"])
                         assert apart, (one, other)
                 page.locator(".ring .node").nth(count - 1).focus()
-                page.get_by_text("is a home of").wait_for()
+                page.get_by_text("% of the data").wait_for()
                 page.wait_for_timeout(300)
                 picture(page, f"ring-of-{count}")
                 assert not violations(page), violations(page)
@@ -286,10 +288,10 @@ def few_and_many(opened):
 
 
 def buckets_and_objects(opened):
-    with check("the console opens on buckets; one is made, with at most a copy a node, and deleted, its name typed first"):
+    with check("a bucket is made, with at most a copy a node, and deleted, its name typed first"):
         with opened.page(URL) as page:
             sign_in(page, ACCESS_KEY, SECRET_KEY)
-            page.goto("/console/")
+            page.goto("/console/buckets")
             page.get_by_role("button", name="New bucket", exact=True).click()
             page.locator("option").filter(has_text="5 copies").wait_for(state="attached")
             page.get_by_label("Name", exact=True).fill("trial")
@@ -317,7 +319,9 @@ def buckets_and_objects(opened):
             page.get_by_role("link", name="file-129.txt").wait_for()
             page.go_back()
             page.get_by_role("link", name="file-000.txt").wait_for()
+            page.get_by_role("button", name="Go to…").click()
             page.get_by_label("Keys that begin with").fill("many/file-07")
+            page.keyboard.press("Enter")
             page.get_by_role("link", name="file-079.txt").wait_for()
             page.get_by_role("link", name="file-000.txt").wait_for(state="detached")
             page.reload()
@@ -421,7 +425,7 @@ def dots_in_lists_and_conflicts(opened: Browser) -> None:
     def stored() -> dict[str, int]:
         return {one["Key"]: one["Size"] for one in s3_client().list_objects_v2(Bucket="dots")["Contents"]}
 
-    with check("`..` means itself in conflicts, uploads in parts and deletions from a list; `.` and `..` alone are refused"):
+    with check("`..` means itself in conflicts, uploads in parts and deletions from a list; `.` and `..` alone can be deleted"):
         objects.rest("PUT", "/v1/buckets/dots?conflict=siblings")
         others = dict.fromkeys([".", "..", "one", "both", "both-1", "merged", "large"], 1)
         for key in others:
@@ -461,12 +465,12 @@ def dots_in_lists_and_conflicts(opened: Browser) -> None:
             for key in (".", ".."):
                 page.get_by_label(f"Choose {key}", exact=True).check()
             delete_chosen(2)
-            page.get_by_text("browser cannot reach the key").first.wait_for()
+            page.get_by_text("2 objects are deleted").first.wait_for()
             for key in (".", ".."):
                 page.goto(f"/console/conflicts/dots?key={key}")
                 page.get_by_text(f"browser cannot reach the key “{key}”").wait_for()
             opened.complaints.clear()  # The refusals that were asked for.
-        assert stored() == others, stored()
+        assert stored().keys() == others.keys() - {".", ".."}, stored()
 
 
 def an_object(opened):
@@ -475,10 +479,12 @@ def an_object(opened):
             sign_in(page, ACCESS_KEY, SECRET_KEY)
             page.goto(PAGES["object"])
             assert page.locator(".preview img").evaluate("image => image.decode().then(() => image.naturalWidth)") == 320
+            page.get_by_text("Nodes, clocks and chunks").click()
             rows = page.get_by_role("region", name="Replicas").locator("tbody tr")
             assert rows.count() == 3
             assert page.get_by_text("has the record").count() >= 2
             page.goto("/console/buckets/photos/object?key=raw%2Ftide.bin")
+            page.get_by_text("Nodes, clocks and chunks").click()
             page.get_by_text("5 chunks in 1 part").wait_for()
             page.goto("/console/buckets/photos/object?key=sea%2Fnotes.json")
             page.get_by_text('"Laminaria"').wait_for()

@@ -30,8 +30,8 @@ def status(bucket, stage, **fields):
 
 
 def test_an_import_is_resumed_followed_and_paused(cluster, page):  # noqa: F811
-    page.get_by_role("link", name="Imports").click()
-    expect(page.get_by_text("holdfast import old --dry-run")).to_be_visible()
+    page.goto("/console/imports")
+    expect(page.get_by_text("Add the other store as a remote")).to_be_visible()
     inspect(page, "imports-empty")
 
     # The source is another bucket of the same cluster.
@@ -50,7 +50,7 @@ def test_an_import_is_resumed_followed_and_paused(cluster, page):  # noqa: F811
     press(page, "Resume")
     expect(photos).to_contain_text("Following the source", timeout=60_000)
     expect(photos).to_contain_text("3 versions, 12 B")
-    expect(photos).to_contain_text("holdfast import finish --bucket photos")
+    expect(photos.get_by_role("button", name="Verify")).to_be_visible()
     expect(photos.get_by_role("button", name="Pause")).to_be_focused()
     press(page, "Pause")
     expect(photos).to_contain_text("Paused")

@@ -46,7 +46,7 @@ def page(cluster, pytestconfig, monkeypatch):
 
 def inspect(page, name):
     """Checks the page in both themes and sizes."""
-    assert page.locator("main img[src=x], main i, main script").count() == 0
+    assert page.locator("main img[src=x], main i:not(.meter i), main script").count() == 0
     for dismiss in page.get_by_label("Dismiss").element_handles():
         dismiss.evaluate("button => button.click()")
     for size, theme in (("narrow", "light"), ("narrow", "dark"), ("wide", "dark"), ("wide", "light")):

@@ -42,8 +42,11 @@ pub fn console(arguments: &[String]) -> Outcome {
     let own = [
         "tests/console",
         "--only=console",
+        "--only=files",
         "--only=version_pages",
         "--only=imports_page",
+        "--only=overview_page",
+        "--only=forms",
         "--capture=no",
     ];
     run_with(&own, arguments)

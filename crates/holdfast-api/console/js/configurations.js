@@ -1,39 +1,39 @@
 // A page with one sheet for each of some configurations of a bucket.
 
 import { get, send } from "./api.js";
-import { confirm, field, h, put } from "./dom.js";
+import { h, put } from "./dom.js";
+import { button, feedback, form, lines, rowButton } from "./form.js";
 import { problemSheet, say } from "./notice.js";
-import { policyInput } from "./policy.js";
 import { paths } from "./router.js";
 
-/** `content` draws a configuration. `warning` says what a new one destroys, so that the user confirms it. */
+/**
+ * `content` draws a configuration. It gets a maker of forms that save, and a maker of buttons that remove one rule.
+ * `warning` says what a new configuration destroys, so that the user confirms it.
+ */
 export async function showConfigurations(main, { name, title: page, signal }, sections) {
-  async function section({ kind, title, content, removal, warning }) {
+  async function section({ kind, title, content, removal, warning, isReadOnly }) {
     const path = `/v1/buckets/${encodeURIComponent(name)}/configurations/${kind}`;
-    const sheet = h("section", { class: "sheet stack", "aria-label": title });
-    const asked = h("div");
-    const tell = (...what) => sheet.append(put(asked, what));
-    const fail = (problem) => tell(problemSheet(problem));
-    const change = (method, body) => {
-      tell(h("p", { role: "status" }, "Saving…"));
-      return send(method, path, body).then(draw).then(() => say(`${title}: ${body ? "saved" : "removed"}.`), fail);
+    const sheet = h("section", { class: "sheet stack", "aria-label": title, tabindex: -1 });
+    const told = feedback();
+    const change = (configuration) => async () => {
+      draw(await (configuration ? send("PUT", path, { configuration }) : send("DELETE", path)));
+      sheet.focus({ preventScroll: true });
+      say(`${title}: ${configuration ? "saved" : "removed"}.`);
     };
-    const ask = (button, detail, act) => tell(confirm({ question: `${title} of ${name}: ${button.toLowerCase()}?`, detail, word: name, button, refuse: "Cancel", act }));
-    async function save(configuration) {
-      const detail = await warning?.(configuration, (text) => tell(h("p", { role: "status" }, text)));
-      const act = () => change("PUT", { configuration });
-      return detail ? ask("Save", detail, act) : act();
-    }
-    const form = (button, wanted, fields) => h("form", { class: "stack", on: { submit: (event) => {
-      event.preventDefault();
-      save(wanted()).catch(fail);
-    } } }, fields, h("div", {}, h("button", {}, button)));
-    const remove = () => ask("Remove", removal, () => change("DELETE"));
+    const question = (verb, detail, act) => ({ question: `${title} of ${name}: ${verb.toLowerCase()}?`, detail, word: name, button: verb, act });
+    const saving = (label, wanted, fields) => form({ button: label, submit: async (progress) => {
+      const configuration = wanted();
+      const detail = await warning?.(configuration, progress);
+      return detail ? question("Save", detail, change(configuration)) : change(configuration)();
+    } }, fields);
+    const removing = (rule, rest) => rowButton("Remove", `the rule ${rule}`,
+      () => told.run(() => question("Remove the rule", `The rule: ${rule}.`, change(rest))), true);
+    const remove = () => told.run(() => question("Remove", removal, change(null)));
     function draw(now) {
-      const text = policyInput(JSON.stringify(now.configuration));
-      return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && h("button", { class: "danger", on: { click: remove } }, "Remove…")),
+      const text = lines("JSON or XML", { rows: 12, required: true, value: now.configuration && JSON.stringify(now.configuration, null, 2) });
+      return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && !isReadOnly && button("Remove…", remove, "danger")), told.node,
         now.warnings?.map((text) => h("p", { class: "break" }, h("span", { class: "tag watch" }, "warning"), " ", text)),
-        content(now, name, form), h("details", {}, h("summary", {}, "Edit all of it"), form("Replace", () => text.value, field("JSON or XML", text))));
+        content(now, name, saving, removing), !isReadOnly && h("details", { class: "stack" }, h("summary", {}, "Edit all of it"), saving("Replace", text.value, text.node)));
     }
     return get(path, {}, signal).then(draw, (problem) => put(sheet, h("h2", {}, title), problemSheet(problem)));
   }

@@ -5,15 +5,22 @@ import { span } from "./format.js";
 import { live, on } from "./live.js";
 import { mayOpen } from "./router.js";
 
+/** Name, path and title of each page, and the entry of the navigation that it shares with others. */
 const PAGES = [
+  ["overview", "/console/", "Overview"],
   ["buckets", "/console/buckets", "Buckets"],
-  ["ring", "/console/ring", "Ring"],
-  ["nodes", "/console/nodes", "Nodes"],
-  ["layout", "/console/layout", "Layout"],
   ["conflicts", "/console/conflicts", "Conflicts"],
-  ["activity", "/console/activity", "Activity"],
-  ["keys", "/console/keys", "Keys"],
-  ["imports", "/console/imports", "Imports"],
+  ["nodes", "/console/nodes", "Nodes", "Cluster"],
+  ["ring", "/console/ring", "Ring", "Cluster"],
+  ["layout", "/console/layout", "Layout", "Cluster"],
+  ["activity", "/console/activity", "Activity", "Cluster"],
+  ["keys", "/console/keys", "Keys", "Security"],
+  ["users", "/console/users", "Users", "Security"],
+  ["roles", "/console/roles", "Roles", "Security"],
+  ["secrets", "/console/secrets", "Secrets", "Security"],
+  ["webhooks", "/console/webhooks", "Webhooks", "Integrations"],
+  ["remotes", "/console/remotes", "Remotes", "Integrations"],
+  ["imports", "/console/imports", "Imports", "Integrations"],
 ];
 
 /** The navigation entry of pages that have none of their own. */
@@ -37,7 +44,7 @@ export function mountFrame({ session, openPalette, signOut }) {
   app.querySelector(".who")?.remove();
   top.append(nav, h("div", { class: "who" },
     h("button", { type: "button", class: "find", "aria-keyshortcuts": "Control+K /", on: { click: openPalette } }, "Find", h("kbd", {}, "Ctrl K")),
-    h("span", {}, "Signed in as ", h("span", { class: "mono" }, session.principal)),
+    h("span", {}, "Signed in as ", h("span", { class: "mono" }, session.user ?? session.principal)),
     h("button", { type: "button", on: { click: signOut } }, "Sign out")));
   if (session.limited) return;
   top.after(sentence);
@@ -58,8 +65,14 @@ export function unmountFrame() {
 /** Marks the current page in the navigation. */
 export function mark(page, session) {
   const current = OF_PAGE[page] || page;
-  put(nav, PAGES.filter(([name]) => mayOpen(session, name)).map(([name, path, title]) =>
-    h("a", { href: path, "aria-current": name === current ? "page" : null }, title)));
+  const link = ([name, path, title]) => h("a", { href: path, "aria-current": name === current ? "page" : null }, title);
+  const entries = Map.groupBy(PAGES.filter(([name]) => mayOpen(session, name)), ([, , title, group]) => group ?? title);
+  put(nav, [...entries].map(([group, pages]) => {
+    if (pages.length === 1) return link(pages[0]);
+    const isOpen = pages.some(([name]) => name === current);
+    return [h("a", { href: pages[0][1], class: isOpen ? "open" : null }, group),
+      isOpen && h("div", { class: "within", role: "group", "aria-label": group }, pages.map(link))];
+  }));
 }
 
 function tell() {

@@ -19,6 +19,8 @@ export const live = {
   events: [],
   /** Node id → statistics, oldest first. */
   history: new Map(),
+  /** Node id → name, also of the nodes that were removed since this browser signed in. */
+  names: new Map(),
   openedAt: Date.now(),
 };
 
@@ -38,6 +40,7 @@ const taken = {
     view.members.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
     live.view = view;
     live.lostAt = null;
+    for (const one of view.members) live.names.set(one.id, one.name);
     const now = Date.now() / 1000;
     for (const [id, stats] of Object.entries(view.stats)) {
       const kept = live.history.get(id) || [];
@@ -76,13 +79,16 @@ let running = null;
 
 /** The statistics survive a reload, but not closing the tab. */
 const KEPT_AS = "holdfast-figures";
+const NAMES_KEPT_AS = "holdfast-names";
 try {
   live.history = new Map(JSON.parse(sessionStorage.getItem(KEPT_AS) || "[]"));
+  live.names = new Map(JSON.parse(sessionStorage.getItem(NAMES_KEPT_AS) || "[]"));
 } catch {
   // Unreadable: start with no history.
 }
 addEventListener("pagehide", () => {
   try {
+    sessionStorage.setItem(NAMES_KEPT_AS, JSON.stringify([...live.names]));
     sessionStorage.setItem(KEPT_AS, JSON.stringify([...live.history]));
   } catch {
     // Too large for the browser: the history is lost in a reload.
@@ -103,6 +109,7 @@ export function hush() {
   live.view = null;
   live.events = [];
   live.history.clear();
+  live.names.clear();
 }
 
 async function follow(signal) {
@@ -142,7 +149,9 @@ export const member = (name) => live.view?.members.find((one) => one.name === na
 /** When a member entered its state, if known. Gossip takes some seconds to notice a lost member. */
 export function sinceOf(one) {
   const isAgreed = one.up === (one.state === "up" || one.state === "suspect");
-  return isAgreed && one.since ? new Date(one.since) : null;
+  // Gossip dates only whether a member answers, not a full disk, a refill or maintenance.
+  const isDated = !one.maintenance && !(one.up && (one.disk_full || /spare|leaving/.test(one.role) || one.facts?.soundness === "filling"));
+  return isAgreed && isDated && one.since ? new Date(one.since) : null;
 }
 
 /** The state of a member: a level and a word. */

@@ -1,8 +1,8 @@
 // The owner of a bucket, whether it has ACLs and takes unsigned writes, and whether new buckets have ACLs.
 
 import { get, send } from "./api.js";
-import { confirm, field, h, put } from "./dom.js";
-import { sayProblem } from "./notice.js";
+import { h, put } from "./dom.js";
+import { feedback, fields } from "./form.js";
 import { userInput } from "./rights.js";
 
 const OFF = "BucketOwnerEnforced";
@@ -14,14 +14,14 @@ export function ownershipSheet(name, session, onKnown) {
   const sheet = h("section", { class: "sheet stack" });
   function draw(now) {
     onKnown(now);
-    const [user, asked] = [userInput(now.user), h("div")];
-    const ask = (button, detail, wanted) => h("button", { class: "low", on: { click: () => put(asked, confirm({
-      question: `${button}?`, detail, word: name, button, refuse: "Cancel", act: () => send("PUT", path, wanted()).then(draw, sayProblem),
+    const [user, asked] = [userInput(now.user), feedback()];
+    const ask = (button, detail, wanted) => h("button", { on: { click: () => asked.run(() => ({
+      question: `${button}?`, detail, word: name, button, act: () => send("PUT", path, wanted()).then(draw),
     })) } }, `${button}…`);
     put(sheet, h("h2", {}, "Owner and ACLs ", now.public_acl && h("span", { class: "tag watch" }, "public by ACL")),
       h("p", {}, `It belongs to ${now.user ?? "no user"}. ACLs are ${hasAcls(now) ? `on (${now.object_ownership}), so objects may be public` : "off"}.`),
+      session.manages_keys && fields(user, ask("Change the owner", "The policy and all grants stay.", () => ({ user: user.value() }))),
       h("div", { class: "row" },
-        session.manages_keys && [field("User", user), ask("Change the owner", "The policy and all grants stay.", () => ({ user: user.value }))],
         hasAcls(now) ? ask("Turn ACLs off", "No grant counts then.", () => ({ object_ownership: OFF }))
           : ask("Turn ACLs on", "Clients can then make objects public, and earlier ACLs of objects count again.", () => ({ object_ownership: "ObjectWriter" }))),
       now.writers_replace_all && h("p", {}, "Its grant WRITE also covers the objects of others until the ACL is set again."),
@@ -29,7 +29,7 @@ export function ownershipSheet(name, session, onKnown) {
         : "Unsigned writes are off: nobody can write without a key, whatever the policy or the ACL allows. Only an operator can turn them on."),
       session.manages_keys && h("div", { class: "row" }, now.unsigned_writes
         ? ask("Turn unsigned writes off", "Every write then needs a key.", () => ({ unsigned_writes: false }))
-        : ask("Turn unsigned writes on", "Anybody who reaches the cluster can then write where the policy or the ACL allows it. Give the bucket a quota first.", () => ({ unsigned_writes: true }))), asked);
+        : ask("Turn unsigned writes on", "Anybody who reaches the cluster can then write where the policy or the ACL allows it. Give the bucket a quota first.", () => ({ unsigned_writes: true }))), asked.node);
   }
   get(path).then(draw, (problem) => put(sheet, problem.message));
   return sheet;
@@ -39,14 +39,14 @@ export function defaultsSheet() {
   const path = "/v1/cluster/bucket-defaults";
   const sheet = h("section", { class: "sheet stack" });
   function draw(now) {
-    const asked = h("div");
+    const asked = feedback();
     const [button, detail, wanted] = hasAcls(now) ? ["Give new buckets no ACLs", "Existing buckets keep theirs.", OFF]
       : ["Give new buckets ACLs", "Clients can then make new buckets and their objects public by an ACL. Existing buckets stay as they are.", "ObjectWriter"];
-    const ask = () => put(asked, confirm({
-      question: `${button}?`, detail, word: "ACLs", button, refuse: "Cancel", act: () => send("PUT", path, { object_ownership: wanted }).then(draw, sayProblem),
+    const ask = () => asked.run(() => ({
+      question: `${button}?`, detail, word: "ACLs", button, act: () => send("PUT", path, { object_ownership: wanted }).then(draw),
     }));
     put(sheet, h("div", { class: "row" }, h("p", { class: "grow" }, `In new buckets, ACLs are ${hasAcls(now) ? `on (${now.object_ownership})` : "off"}.`),
-      h("button", { class: "low", on: { click: ask } }, `${button}…`)), asked);
+      h("button", { class: "low", on: { click: ask } }, `${button}…`)), asked.node);
   }
   get(path).then(draw, (problem) => put(sheet, problem.message));
   return sheet;

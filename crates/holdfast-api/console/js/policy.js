@@ -2,6 +2,7 @@
 // so that a policy never looks safer than it is.
 
 import { h } from "./dom.js";
+import { lines } from "./form.js";
 
 const ACTIONS = new Map(Object.entries({
   "*": "do anything", "s3:*": "do anything", "s3:GetObject": "read", "s3:GetObject*": "read", "s3:PutObject": "write and overwrite",
@@ -55,5 +56,5 @@ export const inWords = (policy) => h("ol", { class: "statements break" }, [JSON.
 export const policyWarnings = (warnings = []) =>
   warnings.map((text) => h("p", { class: "break" }, h("span", { class: "tag watch" }, "warning"), " ", text));
 
-export const policyInput = (policy) =>
-  h("textarea", { rows: 12, required: true, spellcheck: "false", value: policy ? JSON.stringify(JSON.parse(policy), null, 2) : "" });
+export const policyInput = (label, policy) =>
+  lines(label, { rows: 12, required: true, value: policy ? JSON.stringify(JSON.parse(policy), null, 2) : "" });

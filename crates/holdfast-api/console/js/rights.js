@@ -1,77 +1,73 @@
 // The fields that say what an access key may do, and the sheet that changes that.
 
 import { send } from "./api.js";
-import { field, h, put } from "./dom.js";
+import { h } from "./dom.js";
+import { USER_RULE, button, choice, fields, form, text, words } from "./form.js";
 import { when } from "./format.js";
-import { problemSheet, say } from "./notice.js";
+import { say } from "./notice.js";
 import { inWords, policyInput, policyWarnings } from "./policy.js";
+import { localTime } from "./versions.js";
 
 const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "read-write"],
-  ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["policy", "a policy in JSON"]];
+  ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["replicate", "fill replicas"], ["policy", "a policy in JSON"]];
 
-/** `read()` gives the fields of a request, or null for a key without limits. */
-export function rightsFields(policy) {
-  const kind = h("select", {}, CHOICES.map(([value, title]) => h("option", { value }, title)));
-  const buckets = h("input", { placeholder: "* for all", autocapitalize: "none" });
-  const prefix = h("input", { placeholder: "all objects", autocapitalize: "none" });
-  const until = h("input", { type: "datetime-local" });
-  const text = policyInput(policy);
-  const short = [field("Buckets, with commas", buckets), field("Prefix", prefix), field("Until (local time)", until)];
-  const long = field("Policy", text);
+/**
+ * `read()` gives the fields of a request, or null for a key without limits. A role always has limits, and its end is no
+ * part of its policy.
+ * @param {string} [policy]
+ * @param {{ isRole?: boolean, until?: string | null }} [options]
+ */
+export function rightsFields(policy, { isRole = false, until: untilNow } = {}) {
+  const kind = choice("Rights", CHOICES.slice(isRole ? 1 : 0), policy && "policy");
+  const buckets = words("Buckets, with commas", [], { placeholder: "* for all" });
+  const prefix = text("Prefix", { placeholder: "all objects" });
+  const until = text("Until (local time)", { type: "datetime-local", value: localTime(untilNow), step: untilNow && 1 });
+  const long = policyInput("Policy", policy);
   const update = () => {
-    long.hidden = text.disabled = kind.value !== "policy";
-    for (const one of short) one.hidden = ["all", "policy"].includes(kind.value);
+    long.node.hidden = long.input.disabled = kind.value() !== "policy";
+    buckets.node.hidden = prefix.node.hidden = ["all", "policy"].includes(kind.value());
+    until.node.hidden = buckets.node.hidden && !isRole;
     // A forgotten field must not open all buckets.
-    buckets.required = !short[0].hidden;
+    buckets.input.required = !buckets.node.hidden;
   };
-  kind.value = policy ? "policy" : "all";
-  kind.addEventListener("change", update);
+  kind.input.addEventListener("change", update);
   update();
   const read = () => {
-    if (kind.value === "all") return null;
-    if (kind.value === "policy") return { policy: text.value };
-    return {
-      rights: kind.value.split(","), buckets: buckets.value !== "*" ? buckets.value.split(/[\s,]+/).filter(Boolean) : undefined,
-      prefix: prefix.value || undefined, until: until.value ? new Date(until.value).toISOString() : undefined,
-    };
+    const end = until.value() && !until.node.hidden ? new Date(until.value()).toISOString() : undefined;
+    if (kind.value() === "all") return null;
+    if (kind.value() === "policy") return { policy: long.value(), until: end };
+    return { rights: kind.value().split(","), buckets: buckets.value().join() !== "*" ? buckets.value() : undefined, prefix: prefix.value() || undefined, until: end };
   };
-  return { fields: [h("div", { class: "row" }, field("Rights", kind), short), long], read };
+  return { fields: [fields(kind, buckets, prefix, until), long.node], read };
 }
 
 export const rightsInWords = ({ policy, boundary, expires, user, warnings }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."), policyWarnings(warnings),
   ...(boundary ? [h("p", {}, "Its boundary must allow each request, too:"), inWords(boundary)] : []),
   ...(expires ? [h("p", {}, `Expiry: ${when(expires)}`)] : []),
-  ...(policy && (boundary || expires) ? [h("p", {}, "Choosing all rights also removes boundary and expiry.")] : []),
   h("p", {}, user ? `These rights apply to the buckets of ${user}, and to data that other users share.` : "The key has no user, so these rights apply to the buckets of all owners."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
 
-export const userInput = (value = "") => h("input", { value, placeholder: "No user", "aria-label": "User", autocapitalize: "none" });
+export const userInput = (value) => text("User", { ...USER_RULE, value, placeholder: "No user" });
 
 export function rightsSheet(key, changed) {
-  const { fields, read } = rightsFields(key.policy);
-  const title = `Rights of ${key.name || key.access_key_id}`;
-  const wrong = h("div");
+  const rights = rightsFields(key.policy);
+  const label = `Rights of ${key.name || key.access_key_id}`;
   const user = userInput(key.user);
   const set = (what, body) => send(body ? "PUT" : "DELETE", `/v1/keys/${encodeURIComponent(key.access_key_id)}/${what}`, body);
-  const save = h("button", { type: "submit", class: "main" }, "Replace the rights");
-  const form = h("form", { class: "sheet stack new", "aria-label": title, on: { submit: async (event) => {
-    event.preventDefault();
-    save.disabled = true;
-    try {
-      // In this order, the key never lacks both limits in between.
-      let now = user.value && user.value !== key.user ? await set("user", { user: user.value }) : key;
-      // A needless DELETE would remove the boundary and the expiry.
-      if (read() || now.policy) now = await set("policy", read() ?? undefined);
-      if (!user.value && now.user) now = await set("user");
-      form.replaceWith(rightsSheet(now, changed));
-      say("The rights are replaced.");
-      changed();
-    } catch (problem) {
-      put(wrong, problemSheet(problem));
-      save.disabled = false;
-    }
-  } } }, h("h2", { class: "break" }, title), rightsInWords(key), field("User", user), fields, wrong,
-  h("div", { class: "row" }, save, h("button", { type: "button", on: { click: () => form.remove() } }, "Close")));
-  setTimeout(() => form.querySelector("select").focus());
-  return form;
+  async function submit() {
+    const [owner, wanted] = [user.value(), rights.read()];
+    // In this order, the key never lacks both limits in between.
+    let now = owner && owner !== key.user ? await set("user", { user: owner }) : key;
+    // A needless DELETE would remove the boundary and the expiry.
+    if (wanted || now.policy) now = await set("policy", wanted ?? undefined);
+    if (!owner && now.user) now = await set("user");
+    sheet.replaceWith(rightsSheet(now, changed));
+    say("The rights are replaced.");
+    changed();
+  }
+  const sheet = h("div", { class: "sheet new" }, form({ label, button: "Replace the rights", submit, isMain: true, beside: button("Close", () => sheet.remove()) },
+    h("h2", { class: "break" }, label), rightsInWords(key),
+    key.policy && (key.boundary || key.expires) && h("p", {}, "Choosing all rights also removes boundary and expiry."), fields(user), rights.fields));
+  setTimeout(() => sheet.querySelector("select").focus());
+  return sheet;
 }

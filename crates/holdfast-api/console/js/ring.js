@@ -41,12 +41,12 @@ export function curve(a, b) {
   return `M${fixed(a.x)} ${fixed(a.y)}Q${fixed((a.x + b.x) * bend)} ${fixed((a.y + b.y) * bend)} ${fixed(b.x)} ${fixed(b.y)}`;
 }
 
-/** The arcs of the members: { index, id, name, zone, share, from, to }. */
+/** The arcs of the members: { index, id, name, zone, share, holds, from, to }. `holds` is the part of all data that has a copy there. */
 export function arcs(layout) {
   const held = layout.members.map(() => 0);
   for (const list of layout.lists) for (const home of list.slice(0, HOMES)) held[home] += 1;
   const all = held.reduce((sum, part) => sum + part, 0) || 1;
-  const members = layout.members.map((one, index) => ({ ...one, index, share: held[index] / all }));
+  const members = layout.members.map((one, index) => ({ ...one, index, share: held[index] / all, holds: held[index] / layout.lists.length }));
   members.sort((a, b) => a.zone.localeCompare(b.zone) || a.name.localeCompare(b.name, "en", { numeric: true }));
   const zones = [...new Set(members.map((one) => one.zone))];
   const gap = members.length > 1 ? Math.min(0.035, 0.6 / members.length) : 0;
@@ -147,7 +147,7 @@ export function ring(layout, { onFocus }) {
         group.setAttribute("aria-label", `${member.name}, ${word}`);
         const own = byId.get(member.id);
         const [second, third] = ["state", "held"].map((line) => group.querySelector(`.${line}-word`));
-        second.textContent = [zones.length > 1 && own.zone, level === "good" ? percent(own.share) : word].filter(Boolean).join(" · ");
+        second.textContent = [zones.length > 1 && own.zone, level === "good" ? percent(own.holds) : word].filter(Boolean).join(" · ");
         third.textContent = held ? `holds ${count(held)}` : "";
       }
       before = beads(owed, byId, before, (from, to) => shown.homeward(byId.get(from).index, byId.get(to).index));

@@ -1,8 +1,9 @@
 // Maps URLs to pages, so that pages can be linked and reloaded, and the browser's back button works.
 
 const ROUTES = [
+  [/^\/console\/?$/, "overview", "Overview"],
   [/^\/console\/ring\/?$/, "ring", "Ring"],
-  [/^\/console(?:\/buckets)?\/?$/, "buckets", "Buckets"],
+  [/^\/console\/buckets\/?$/, "buckets", "Buckets"],
   [/^\/console\/buckets\/([^/]+)\/object$/, "object", "Object"],
   [/^\/console\/buckets\/([^/]+)\/access$/, "access", "Access"],
   [/^\/console\/buckets\/([^/]+)\/rules$/, "rules", "Rules"],
@@ -20,11 +21,27 @@ const ROUTES = [
   [/^\/console\/layout\/?$/, "layout", "Layout"],
   [/^\/console\/imports\/?$/, "imports", "Imports"],
   [/^\/console\/keys\/?$/, "keys", "Keys"],
+  [/^\/console\/users\/?$/, "users", "Users"],
+  [/^\/console\/roles\/?$/, "roles", "Roles"],
+  [/^\/console\/secrets\/?$/, "secrets", "Secrets"],
+  [/^\/console\/webhooks\/?$/, "webhooks", "Webhooks"],
+  [/^\/console\/remotes\/?$/, "remotes", "Remotes"],
 ];
 
-/** A limited key may not look at the cluster, and only operators see imports. */
-export const mayOpen = (session, page) =>
-  page === "imports" ? session.manages_keys : !session.limited || !["ring", "nodes", "node", "layout", "activity", "keys"].includes(page);
+const FOR_OPERATORS = ["imports", "users", "roles", "secrets", "webhooks", "remotes"];
+const ABOUT_THE_CLUSTER = ["overview", "ring", "nodes", "node", "layout", "activity", "keys"];
+
+/** A limited key may not look at the cluster. Users and people who signed in at a provider see their own keys. */
+export function mayOpen(session, page) {
+  if (page === "keys" && (session.manages_own_keys || session.temporary)) return true;
+  return FOR_OPERATORS.includes(page) ? session.manages_keys : !session.limited || !ABOUT_THE_CLUSTER.includes(page);
+}
+
+/** The title and path of each page that needs no name, and that the session may open. */
+export const pagesOf = (session) => ROUTES.filter(([, page]) => mayOpen(session, page)).flatMap(([pattern, page, title]) => {
+  const path = [`/console/${page}`, "/console/"].find((one) => pattern.test(one));
+  return path ? [{ title, path }] : [];
+});
 
 export const paths = {
   access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,

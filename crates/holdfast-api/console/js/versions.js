@@ -77,14 +77,16 @@ export function pageHead(bucket, key, title, ...actions) {
 }
 
 /**
- * An input for a date and time in the browser's time zone, in which all pages show times.
- * @type {(time?: string | null) => HTMLInputElement}
+ * The value for an input of a date and time. It is in the browser's time zone, in which all pages show times.
+ * @type {(time?: string | null) => string | undefined}
  */
-export function timeInput(time) {
+export function localTime(time) {
   const date = new Date(time ?? NaN);
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toJSON();
-  return h("input", { type: "datetime-local", step: 1, required: true, max: "9999-12-31T23:59:59", value: local?.slice(0, 19) });
+  return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19);
 }
+
+/** @type {(time?: string | null) => HTMLInputElement} */
+export const timeInput = (time) => h("input", { type: "datetime-local", step: 1, required: true, max: "9999-12-31T23:59:59", value: localTime(time) });
 
 /** @type {(submit: () => unknown, ...content: unknown[]) => HTMLElement} */
 export const formRow = (submit, ...content) => h("form", { class: "row", on: { submit: (/** @type {Event} */ event) => {
@@ -92,8 +94,7 @@ export const formRow = (submit, ...content) => h("form", { class: "row", on: { s
   submit();
 } } }, content);
 
-/** @type {(label: string, click: () => unknown, kind?: string) => HTMLButtonElement} */
-export const button = (label, click, kind) => h("button", { type: "button", class: kind, on: { click } }, label);
+export { button } from "./form.js";
 
 /** @type {(values: string[], chosen?: string) => HTMLSelectElement} */
 export const select = (values, chosen) => h("select", {}, values.map((value) => h("option", { selected: value === chosen }, value)));

@@ -2,6 +2,7 @@
 
 import { h, put, sign } from "../dom.js";
 import { bytes, clock, count, counted, when } from "../format.js";
+import { nodeLink as node, objectLink } from "../links.js";
 import { live, on } from "../live.js";
 import { go, paths } from "../router.js";
 
@@ -9,11 +10,8 @@ const SHOWN_MAX = 300;
 /** Similar events within this time are grouped. */
 const GATHERED_MS = 60_000;
 
-const node = (one) => h("a", { href: paths.node(one.name) }, one.name || one.id);
 const nodes = (many) => many.map((one, index) => [index ? ", " : "", node(one)]);
-const object = (event) => (event.bucket
-  ? h("a", { href: paths.object(event.bucket, event.key) }, `${event.bucket}/${event.key}`)
-  : h("span", {}, event.key || "an object"));
+const object = (event) => objectLink(event.bucket, event.key);
 
 /** Event → [group, level, text]. */
 const TOLD = {
@@ -38,9 +36,9 @@ const TOLD = {
   repair_begun: () => ["repair", "watch", ["started a repair"]],
   repair_ended: (e) => ["repair", e.unhealed ? "alarm" : "good",
     [`finished its repair: ${counted(e.damaged, "damaged copy", "damaged copies")}, ${counted(e.unhealed, "object")} not repaired`]],
-  siblings_made: (e) => ["conflicts", "watch", [e.bucket
+  siblings_made: (e) => ["conflicts", "watch", [/^[^_]/.test(e.bucket ?? "")
     ? h("a", { href: paths.conflict(e.bucket, e.key) }, `${e.bucket}/${e.key}`)
-    : e.key, ` has ${e.count} concurrent versions`]],
+    : object(e), ` has ${e.count} concurrent versions`]],
   siblings_resolved: (e) => ["conflicts", "good", [object(e), " has one version again"]],
   gate_held: (e) => ["space", "watch", ["cannot free deleted data because of ", node(e.by), ` (${e.why})`]],
   forgotten: (e) => ["space", "good", [`freed ${bytes(e.bytes)} of ${counted(e.bodies, "deleted body", "deleted bodies")}`]],
@@ -132,6 +130,5 @@ function unfolded(more) {
 function nothing(isFiltered) {
   return h("div", { class: "empty" }, h("p", {}, isFiltered
     ? "No recent events match."
-    : `No events since this page was opened at ${clock(live.openedAt)}, and none shortly before. That is good.`),
-  h("div", { class: "command" }, h("code", {}, "holdfast cluster events")));
+    : `No events since this page was opened at ${clock(live.openedAt)}, and none shortly before. That is good.`));
 }

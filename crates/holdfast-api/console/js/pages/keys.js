@@ -1,102 +1,88 @@
 // Access keys. The secret is shown once, when a key is created.
 
 import { get, send } from "../api.js";
-import { command, confirm, h, meter, put, state, table } from "../dom.js";
-import { bytes, count, when } from "../format.js";
-import { problemSheet, say, sayProblem } from "../notice.js";
+import { replaceSecret, temporaryKeySheet, variables } from "../credentials.js";
+import { h, put, state, table } from "../dom.js";
+import { actionsColumn, button, feedback, fields, form, rowButton, text } from "../form.js";
+import { counted, when } from "../format.js";
+import { problemSheet, say } from "../notice.js";
 import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
-import { rolesSheet } from "../roles.js";
 
 export async function show(main, { session, signal }) {
-  const list = h("div", { class: "new" });
-  const asked = h("div");
-  const made = h("div", { "aria-live": "polite" });
-  const name = h("input", { class: "grow", placeholder: "Purpose", "aria-label": "Name of the new key", maxlength: 200 });
+  const head = h("div", { class: "head" }, h("h1", {}, "Keys"));
+  const isOperator = session.manages_keys;
+  if (session.temporary) return put(main, head, temporaryKeySheet());
+  if (!isOperator && !session.manages_own_keys) {
+    return put(main, head, h("div", { class: "sheet" }, h("p", {}, "Only the root key and the admin token can manage access keys, and users their own."),
+      h("p", { class: "dim" }, "You are signed in as ", h("code", {}, session.principal), ".")));
+  }
+  const keysMax = isOperator ? Infinity : (await get(`/v1/users/${encodeURIComponent(session.user)}`, {}, signal)).users[0].keys_max;
+  const [list, opened, made, told] = [h("div", { class: "sheet" }), h("div"), h("div", { "aria-live": "polite" }), feedback()];
+  told.node.classList.add("new");
+  const name = text("Name of the new key", { placeholder: "Purpose", maxlength: 200 });
   const user = userInput();
   const rights = rightsFields();
-  const form = h("form", { class: "sheet stack new", on: { submit: async (event) => {
-    event.preventDefault();
-    try {
-      const key = await send("POST", "/v1/keys", { name: name.value, user: user.value || undefined, ...rights.read() });
-      name.value = "";
-      put(made, shown(key));
-      await load();
-    } catch (problem) {
-      sayProblem(problem);
-    }
-  } } }, h("div", { class: "row" }, name, user, h("button", { type: "submit", class: "main" }, "New key")), rights.fields);
-  put(main, h("div", { class: "head" }, h("h1", {}, "Keys")), session.manages_keys && form, made, asked, list);
+  async function submit() {
+    const key = await send("POST", "/v1/keys", { name: name.value(), user: user.value() || undefined, ...rights.read() });
+    name.input.value = "";
+    put(made, shown(key));
+    await load();
+  }
+  if (!isOperator) {
+    head.append(h("p", { class: "lead" }, keysMax
+      ? `Give each program a key of its own, with only the rights that it needs. You may have ${counted(keysMax, "key")}.` : "Only the operator creates and deletes your keys."));
+  }
+  put(main, head, keysMax > 0 && h("div", { class: "sheet new" }, form({ button: "New key", submit, isMain: true }, fields(name, isOperator && user), rights.fields)),
+    made, opened, told.node, list);
 
   async function load() {
-    let keys;
     try {
-      ({ keys } = await get("/v1/keys", {}, signal));
+      const { keys } = await get("/v1/keys", {}, signal);
+      put(list, table("Access keys", [["Key", "break"], isOperator && ["User", "break"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean), keys.map(row)));
     } catch (problem) {
-      if (problem.name === "AbortError") return;
-      put(list, problem.status === 403
-        ? h("div", { class: "sheet" }, h("p", {}, "Only the root key and the admin token can manage access keys."),
-          h("p", { class: "dim" }, "You are signed in as ", h("code", {}, session.principal), "."))
-        : problemSheet(problem, load));
-      return;
+      if (problem.name !== "AbortError") put(list, problemSheet(problem, load));
     }
-    put(list, h("div", { class: "sheet" }, table("Access keys", [["Key"], ["Name"], ["User"], ["Rights"], ["State"], ["Created", "optional"], [h("span", { class: "hide" }, "Actions"), "num"]], keys.map(row))));
   }
 
   const change = async (key, what, undo) => {
-    try {
-      await send(what === "delete" ? "DELETE" : "POST", `/v1/keys/${encodeURIComponent(key.access_key_id)}${what === "delete" ? "" : `/${what}`}`);
-      const label = key.name || key.access_key_id;
-      say({ disable: `${label} is turned off.`, enable: `${label} is turned on.`, delete: `${label} is deleted.` }[what],
-        undo ? { action: "Undo", act: () => change(key, undo) } : {});
-    } catch (problem) {
-      sayProblem(problem);
-    }
+    await send(what === "delete" ? "DELETE" : "POST", `/v1/keys/${encodeURIComponent(key.access_key_id)}${what === "delete" ? "" : `/${what}`}`);
+    const label = key.name || key.access_key_id;
+    say({ disable: `${label} is turned off.`, enable: `${label} is turned on.`, delete: `${label} is deleted.` }[what],
+      undo ? { action: "Undo", act: () => told.run(() => change(key, undo)) } : {});
+    if (what === "delete") put(made);
     await load();
   };
 
   function row(key) {
     const isOn = key.state === "enabled";
-    const remove = () => put(asked, confirm({
-      question: `Delete the key ${key.name || key.access_key_id} for good?`,
-      detail: "Clients that use it will be refused, and links signed with it stop working.", word: key.name || key.access_key_id,
-      button: "Delete the key", act: () => change(key, "delete"),
-    }));
     const label = key.name || key.access_key_id;
-    // The root key, which cannot be turned off, has no creation time.
-    const acts = key.created && [
-      h("button", { type: "button", class: "plain", "aria-label": `${isOn ? "Turn off" : "Turn on"} ${label}`, on: { click: () => (isOn ? change(key, "disable", "enable") : change(key, "enable", "disable")) } }, isOn ? "Turn off" : "Turn on"),
-      h("button", { type: "button", class: "plain", "aria-label": `Delete ${label}`, on: { click: remove } }, "Delete"),
+    const ask = (question, detail, button, act) => () => told.run(() => ({ question, detail, word: label.trim() || key.access_key_id, button, act }));
+    const remove = rowButton("Delete", label, ask(`Delete the key ${label} for good?`,
+      "Clients that use it will be refused, and links signed with it stop working.", "Delete the key", () => change(key, "delete")), true);
+    const ofOperator = () => [
+      rowButton(isOn ? "Turn off" : "Turn on", label, () => told.run(() => (isOn ? change(key, "disable", "enable") : change(key, "enable", "disable")))),
+      rowButton("New secret", `for ${label}`, ask(`Give the key ${label} a new secret?`,
+        "Its id and its rights stay. Clients are refused until they have the new secret, and its sessions and links end.", "Replace the secret", () => replaceSecret(key.access_key_id))),
+      remove,
     ];
+    const note = (text) => h("span", { class: "dim" }, text);
+    // The root key, which cannot be turned off, has no creation time.
+    const acts = !key.created ? note("always on") : isOperator ? ofOperator() : key.access_key_id === session.principal ? note("in use here") : keysMax > 0 && remove;
     const word = key.policy || key.boundary ? "limited" : key.user ? "own buckets" : "all";
-    const edit = () => put(asked, rightsSheet(key, () => {
-      made.querySelector(".rights")?.remove();
-      load();
-    }));
+    const edit = () => put(opened, !isOperator
+      ? h("section", { class: "sheet new" }, h("h2", { class: "break" }, `Rights of ${label}`), rightsInWords(key), button("Close", () => put(opened)))
+      : rightsSheet(key, () => {
+        made.querySelector(".rights")?.remove();
+        load();
+      }));
     const limits = key.created ? h("button", { type: "button", "aria-label": `Rights of ${label}: ${word}`, on: { click: edit } }, word) : word;
     const condition = Date.parse(key.expires) <= Date.now() ? state("away", "expired") : state(isOn ? "good" : "away", isOn ? "on" : "off");
-    return [h("code", {}, key.access_key_id), key.name || "–", key.user ?? "–", limits, condition, when(key.created), acts || h("span", { class: "dim" }, "always on")];
+    return [[key.name && h("div", {}, key.name), h("code", { class: "dim" }, key.access_key_id)], ...(isOperator ? [key.user ?? "–"] : []), limits, condition, when(key.created), acts];
   }
   await load();
-  if (session.manages_keys) get("/v1/secrets", {}, signal).then(({ secrets }) => list.after(h("section", { class: "sheet stack" }, h("h2", {}, "Secrets"),
-    table("Secrets", [["Name"], ["Replaced"], ["Purpose", "optional"]], secrets.map((one) => [one.name, one.replaced ? when(one.replaced) : "never", one.about])),
-    h("p", { class: "dim" }, "Replace one with ", h("code", {}, "holdfast secret replace NAME"), "."))), () => {});
-  if (session.manages_keys) list.after(await rolesSheet(signal).catch(problemSheet));
-  if (session.manages_keys) get("/v1/users", {}, signal).then(({ users }) => users.length && list.after(usersSheet(users)),
-    (problem) => problem.name === "AbortError" || list.after(problemSheet(problem)));
-}
-
-function usersSheet(users) {
-  const gauge = (used, limit, show) => (used === null ? "cannot be counted now" : limit === null ? show(used)
-    : h("div", { class: "gauge" }, `${show(used)} of ${show(limit)}${used >= limit ? ": full" : ""}`, meter(limit ? used / limit : 1)));
-  return h("section", { class: "sheet stack" }, h("h2", {}, "Users"),
-    table("Users", [["User", "break"], ["Size"], ["Objects"], ["Buckets"]], users.map((one) => [one.name,
-      gauge(one.bytes, one.quota.bytes, bytes), gauge(one.objects, one.quota.objects, count), gauge(one.buckets, one.buckets_max, count)])),
-    h("p", { class: "dim" }, "Set a quota with ", h("code", {}, "holdfast user set NAME --quota 2TB"), "."));
 }
 
 function shown(key) {
-  return h("section", { class: "sheet stack new" }, h("h2", {}, `The key ${key.name || key.access_key_id}`),
-    h("p", {}, "Copy the secret now. It cannot be shown again."),
-    command(`export AWS_ACCESS_KEY_ID=${key.access_key_id}\nexport AWS_SECRET_ACCESS_KEY=${key.secret_access_key}`),
-    h("div", { class: "rights" }, rightsInWords(key)));
+  return h("section", { class: "sheet stack new" }, h("h2", { class: "break" }, `The key ${key.name || key.access_key_id}`),
+    h("p", {}, "Copy the secret now. It cannot be shown again."), variables(key), h("div", { class: "rights" }, rightsInWords(key)));
 }

@@ -2,11 +2,12 @@
 
 import { get, send } from "../api.js";
 import { command, confirm, field, h, put, s, state, table } from "../dom.js";
-import { bytes } from "../format.js";
+import { button, feedback } from "../form.js";
+import { bytes, when } from "../format.js";
 import { on } from "../live.js";
 import { problemSheet, say } from "../notice.js";
 
-export async function show(main, { signal }) {
+export async function show(main, { session, signal }) {
   const read = () => get("/v1/layout/status", {}, signal);
   const [progress, list, buckets, plan] = ["section", "section", "details", "section"].map((tag) => h(tag, { class: "sheet" }));
   const [staged, copies] = [new Map(), new Map()];
@@ -22,8 +23,7 @@ export async function show(main, { signal }) {
     const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
-    put(list, members("Members", now.members, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]),
-      h("p", { class: "dim" }, "A new node joins with a token, and appears here as a spare."), command("holdfast cluster token"));
+    put(list, members("Members", now.members, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]));
     put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
     if (staged.size || copies.size) stage();
   }
@@ -109,10 +109,24 @@ export async function show(main, { signal }) {
   const refresh = () => read().then((status) => { now = status; draw(); }, () => {});
   const told = h("div", { class: "stack" });
   const cancel = h("button", { on: { click: () => stage({ cancel: true }) } }, "Cancel the change…");
-  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, buckets, plan);
+  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, buckets, plan, session.manages_keys && joinSheet());
   stage();
   draw();
   on("view", refresh, signal);
+}
+
+function joinSheet() {
+  const [shown, told] = [h("div", { class: "stack", "aria-live": "polite" }), feedback()];
+  async function invite() {
+    const { token, join, expires } = await send("POST", "/v1/cluster/join-token");
+    const isLocal = /^(127\.|localhost:|\[::1\])/.test(join);
+    const more = isLocal ? "--name NAME --s3-bind 127.0.0.1:PORT --rest-bind 127.0.0.1:PORT --node-bind 127.0.0.1:PORT" : "--bind :: --advertise HOST";
+    put(shown, h("p", {}, `Keep the token secret: until ${when(expires)} it admits nodes, which get all keys. Start each new node with:`),
+      command(`holdfast server --data DIR --join ${join} --token ${token} ${more}`),
+      isLocal && h("p", { class: "dim" }, "This node listens only on its own machine. For nodes elsewhere, first restart it with ", h("code", {}, "--bind :: --advertise HOST"), "."));
+  }
+  return h("section", { class: "sheet after" }, h("h2", {}, "Add a node"), h("p", { class: "dim" }, "A new node joins with a token, and appears above as a spare."),
+    button("Make a join token", () => told.run(invite)), told.node, shown);
 }
 
 /** Each bar shows what a member keeps, and in another colour what it gains or gives away. */

@@ -71,28 +71,22 @@ async function meta(bucket, key, signal) {
 function told(found, known) {
   const version = known?.versions?.find((one) => one.kind === "value");
   return h("div", { class: "stack" },
-    facts([
+    h("p", {}, version ? h("a", { href: paths.object(found.bucket, found.key) }, "Show the object") : "There is no such object. It would be stored on:"),
+    h("ol", {}, found.preference_list.slice(0, found.homes + 1).map((node, place) => place_(node, place, found))),
+    h("details", { class: "stack" }, h("summary", {}, "Position and clocks"), facts([
       ["Position", h("code", {}, found.position)],
       ["Partition", `${count(found.partition)} of ${count(live.view?.partitions)}`],
-      ["Stored", version ? h("a", { href: paths.object(found.bucket, found.key) }, "yes, show the object") : "no such object"],
-    ]),
-    h("ol", {}, found.preference_list.slice(0, found.homes + 1).map((node, place) => place_(node, place, found, known))));
+      ...(known?.clocks ?? []).map(({ node, clock }) => [node.name, clock.length ? h("code", {}, clock.map(tick).join(" ")) : "has nothing"]),
+    ])));
 }
 
-/** A member of the preference list, and what it has of the key. */
-function place_(node, place, found, known) {
+/** A member of the preference list. */
+function place_(node, place, found) {
   const one = member(node.id);
   const [level, word] = one ? stateOf(one) : ["away", "unknown"];
-  const clock = known?.clocks?.find((clock_) => clock_.node.id === node.id)?.clock;
-  const role = place < found.homes ? `home ${place + 1}` : "stand-in";
-  let holds = "was not asked";
-  if (place >= found.homes) holds = "";
-  else if (level === "alarm") holds = "cannot be reached";
-  else if (clock?.length) holds = clock.map(tick).join(" ");
-  else if (clock) holds = "has nothing";
+  const role = place < found.homes ? `copy ${place + 1}` : "steps in while another is down";
   return h("li", { class: "place" }, h("div", { class: "row" }, state(level, h("a", { href: paths.node(node.name) }, node.name)),
-    h("span", { class: "dim small" }, `${role}, ${word}`)),
-  holds && h("div", { class: "mono dim small break" }, holds));
+    h("span", { class: "dim small" }, `${role}, ${word}`)));
 }
 
 /** A component of a version vector. */

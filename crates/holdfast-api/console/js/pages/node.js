@@ -7,6 +7,7 @@ import { hints, live, member, on, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
 import { paths } from "../router.js";
 import { spark } from "../spark.js";
+import { upkeepSheet } from "../upkeep.js";
 
 const GAUGES = [
   ["requests_per_s", "Requests a second", rate],
@@ -25,6 +26,7 @@ export function show(main, { name, session, signal }) {
   const about = h("div");
   const held = h("div");
   const links = h("div");
+  const upkeep = h("div", { class: "after" });
   const acts = h("div", { class: "row push" });
   put(main,
     h("div", { class: "head" }, h("h1", {}, h("a", { href: "/console/nodes" }, "Nodes"), " / ", name), title, acts),
@@ -34,7 +36,7 @@ export function show(main, { name, session, signal }) {
         h("section", { class: "sheet" }, h("h2", {}, "About this node"), about),
         h("div", {},
           h("section", { class: "sheet" }, h("h2", {}, "Waiting writes"), held),
-          h("section", { class: "sheet" }, h("h2", {}, "Connections"), links)))));
+          h("section", { class: "sheet" }, h("h2", {}, "Connections"), links), upkeep))));
 
   let shownActs = "";
   let stats = null;
@@ -58,6 +60,10 @@ export function show(main, { name, session, signal }) {
     if (acting !== shownActs) {
       shownActs = acting;
       put(acts, actsOf(one, session));
+      if (session.manages_keys && live.view.role === "node" && !upkeep.firstChild) {
+        put(upkeep, one.self ? upkeepSheet(one.name, signal) : h("p", { class: "dim" }, "To repair this node or free its space, open ",
+          h("a", { href: `${one.rest}/console/nodes/${encodeURIComponent(one.name)}` }, "its own console"), "."));
+      }
     }
     if (!links.firstChild) linked();
   };
@@ -150,17 +156,5 @@ function actsOf(one, session) {
       sayProblem(problem);
     }
   };
-  const repair = async () => {
-    try {
-      const { joined } = await send("POST", "/v1/repair");
-      say(joined ? "A repair is already running." : `${one.name} started a repair.`);
-    } catch (problem) {
-      sayProblem(problem);
-    }
-  };
-  return [
-    h("button", { type: "button", on: { click: () => maintain(!one.maintenance) } },
-      one.maintenance ? "End maintenance" : "Start maintenance"),
-    one.self && h("button", { type: "button", on: { click: repair } }, "Start repair"),
-  ];
+  return h("button", { type: "button", on: { click: () => maintain(!one.maintenance) } }, one.maintenance ? "End maintenance" : "Start maintenance");
 }

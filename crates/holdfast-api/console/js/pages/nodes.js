@@ -23,7 +23,7 @@ export function show(main, { signal }) {
 function listed(view) {
   const owed = hints();
   const columns = [["Node"], ["State"], ["Zone", "optional"], ["Requests/s", "num"], ["Last minutes", "optional"], ["p50", "num"], ["p99", "num"],
-    ["Disk used", "num"], ["Memory", "num optional"], ["Writes held", "num"], ["Writes owed", "num"]];
+    ["File system", "num"], ["Memory", "num optional"], ["Writes held", "num"], ["Writes owed", "num"]];
   return table("Nodes", columns, view.members.map((one) => {
     const stats = view.stats[one.id];
     const [level, word] = stateOf(one);
@@ -45,5 +45,6 @@ function listed(view) {
 
 function disk(one, stats) {
   const used = stats?.disk_used_bytes ?? one.facts?.disk_used_bytes;
-  return used === undefined || used === null ? "–" : bytes(used);
+  const total = stats?.disk_total_bytes ?? one.facts?.disk_total_bytes;
+  return used === undefined || used === null ? "–" : [bytes(used), total > 0 && h("div", { class: "dim small" }, `of ${bytes(total)}`)];
 }

@@ -8,6 +8,7 @@ import { say, sayProblem } from "../notice.js";
 import { preview } from "../preview.js";
 import { go, paths } from "../router.js";
 import { copyAs, shareForm } from "../share.js";
+import { objectTagsSheet } from "../tags.js";
 import { deletionEnding, hasVersions, historyLink, versioningOf } from "../versions.js";
 
 const CHECKSUMS = /^x-amz-checksum-/;
@@ -49,7 +50,10 @@ export async function show(main, { name, query, session, signal }) {
     },
   }));
   const loss = h("div");
-  const chunks = h("section", { class: "sheet" }, h("h2", {}, "Body"), h("p", { class: "dim" }, "Loading…"));
+  const about = h("div", {}, aboutOf(version, known.expires));
+  // Tags can change when the object expires.
+  const tagged = () => get(at(name, "meta", key), {}, signal).then((now) => put(about, aboutOf(version, now.expires)), sayProblem);
+  const chunks = h("section", { class: "stack" }, h("h2", {}, "Body"), h("p", { class: "dim" }, "Loading…"));
   put(main,
     heading(name, key, history,
       h("a", { class: "button", href: previewOf(name, key, { download: true }), download: leaf(key) }, "Download"),
@@ -59,8 +63,9 @@ export async function show(main, { name, query, session, signal }) {
       h("a", { href: paths.conflict(name, key) }, "Resolve the conflict")),
     h("div", { class: "wide-narrow" },
       h("div", {}, h("section", { class: "sheet" }, preview(name, key, version, { signal })),
-        !session.limited && [h("section", { class: "sheet" }, h("h2", {}, "Replicas"), replicas(known)), chunks]),
-      h("div", {}, h("section", { class: "sheet" }, h("h2", {}, "Metadata"), aboutOf(version)), shareForm(name, key), copyAs(name, key, session))));
+        !session.limited && h("section", { class: "sheet" }, h("h2", {}, "Copies"), copies(known),
+          h("details", { class: "stack" }, h("summary", {}, "Nodes, clocks and chunks"), replicas(known), facts([["Version", h("code", {}, version.dot)]]), chunks))),
+      h("div", {}, h("section", { class: "sheet" }, h("h2", {}, "Metadata"), about), objectTagsSheet(name, key, signal, tagged), shareForm(name, key), copyAs(name, key, session))));
   if (session.limited) return;
   try {
     const told = await get(at(name, "chunks", key), {}, signal);
@@ -90,19 +95,35 @@ function gone(name, key, known) {
     h("a", { href: paths.bucket(name) }, `All of ${name}`));
 }
 
-function aboutOf(version) {
+/** rclone and `holdfast cp` keep the time of the file in this field, in seconds. */
+const metadata = (name, value) => (name === "mtime" && /^\d{1,11}(\.\d+)?$/.test(value) ? ["File changed", when(value * 1000 || 1)] : [name, value]);
+
+function aboutOf(version, expires) {
   const headers = Object.entries(version.headers);
   return facts([
     ["Size", version.size < 1024 ? bytes(version.size) : `${bytes(version.size)} (${count(version.size)} bytes)`],
     ["Type", version.headers["content-type"]],
     ["Modified", when(version.modified)],
+    ["Expires", expires && when(expires)],
     ["Encrypted by", version.headers[`${SSE}-customer-algorithm`] ? "the client's key" : version.headers[`${SSE}-aws-kms-key-id`] ?? (version.headers[SSE] && "the cluster's key")],
     ["ETag", h("code", {}, version.etag)],
     ...headers.filter(([name]) => CHECKSUMS.test(name)).map(([name, value]) => [name.replace(CHECKSUMS, "").toUpperCase(), h("code", {}, value)]),
     ...headers.filter(([name]) => PLAIN.test(name)),
-    ...headers.filter(([name]) => name.startsWith("x-amz-meta-")).map(([name, value]) => [name.slice(11), value]),
-    ["Version", h("code", {}, version.dot)],
+    ...headers.filter(([name]) => name.startsWith("x-amz-meta-")).map(([name, value]) => metadata(name.slice(11), value)),
   ]);
+}
+
+/** The replicas in a sentence. A read may be answered before all of them are asked. */
+function copies(known) {
+  const newest = merged(known.clocks);
+  const all = known.preference_list;
+  const isDown = (node) => known.down.some((down) => down.id === node.id) || member(node.id)?.up === false;
+  const isBehind = (node) => !isDown(node) && known.clocks.some((told) => told.node.id === node.id && !covers(told.clock, newest));
+  const names = (nodes) => nodes.map((node) => node.name).join(", ");
+  const [down, behind] = [all.filter(isDown), all.filter(isBehind)];
+  return [h("p", { class: "break" }, `${counted(all.length, "copy", "copies")}, on ${names(all)}.`),
+    down.length > 0 && h("p", { class: "row" }, state("watch", "Cannot be reached now:"), names(down)),
+    behind.length > 0 && h("p", { class: "row" }, state("watch", "Out of date, will be repaired:"), names(behind))];
 }
 
 /** The replicas, and whether they are up to date. */

@@ -1,8 +1,9 @@
-// The front page: the ring, with current requests.
+// The ring, with current requests.
 
 import { get } from "../api.js";
 import { h, put, state, table } from "../dom.js";
 import { ms, percent, rate } from "../format.js";
+import { objectLink } from "../links.js";
 import { live, on } from "../live.js";
 import { go, paths } from "../router.js";
 import { legend, ring, ringTable } from "../ring.js";
@@ -15,13 +16,13 @@ export async function show(main, { query, signal }) {
   const focused = h("p", { class: "dim small", "aria-live": "polite" });
   const drawn = ring(layout, { onFocus: (one) => {
     focused.textContent = one
-      ? `${one.name}${one.zone ? ` in ${one.zone}` : ""} is a home of ${percent(one.share * Math.min(3, layout.lists[0].length))} of the partitions. Bright: it is their first home.`
+      ? `${one.name}${one.zone ? ` in ${one.zone}` : ""} holds a copy of ${percent(one.holds)} of the data. Bright: where it is asked first.`
       : "";
   } });
   const asTable = h("div", { class: "sheet" });
   const asRing = h("div", { class: "sheet ring-sheet" }, drawn.picture, legend(), focused);
   const requests = h("ul", { class: "requests" });
-  const nothingYet = h("p", { class: "dim small" }, "None right now. Try ", h("code", {}, "holdfast ls"), ".");
+  const nothingYet = h("p", { class: "dim small" }, "None right now. Reads and writes of objects appear here as they happen.");
 
   const choose = (kind) => {
     asRing.hidden = kind === "table";
@@ -71,14 +72,14 @@ function line(request, names) {
   const path = `${names.get(request.coordinator)} → ${to.map((index) => names.get(index)).join(", ")}`;
   return h("li", { title: path },
     h("span", { class: request.verb }, { put: "write", get: "read", delete: "delete" }[request.verb]),
-    h("a", { href: paths.object(request.bucket, request.key) }, `${request.bucket}/${request.key}`),
+    objectLink(request.bucket, request.key),
     h("span", { class: "dim" }, ms(request.took_us / 1000)));
 }
 
 function tableOf(layout) {
-  const columns = [["Node"], ["State"], ["Zone", "optional"], ["Share", "num optional"], ["Requests/s", "num"], ["Holds for others"]];
+  const columns = [["Node"], ["State"], ["Zone", "optional"], ["Holds a copy of", "num optional"], ["Requests/s", "num"], ["Holds for others"]];
   return table("Members of the ring", columns, ringTable(layout, live.view).map(({ one, level, word, stats, held }) => [
-    h("a", { href: paths.node(one.name) }, one.name), state(level, word), one.zone || "–", percent(one.share),
+    h("a", { href: paths.node(one.name) }, one.name), state(level, word), one.zone || "–", percent(one.holds),
     rate(stats?.requests_per_s), held || "–",
   ]));
 }

@@ -1,16 +1,20 @@
-// What a bucket keeps: what will expire and when, its quota, encryption, tags and events.
+// What a bucket keeps: what will expire and when, its quota, encryption, tags, events and replication.
 
 import { get, send } from "../api.js";
 import { showConfigurations } from "../configurations.js";
-import { command, field, h, meter, put, table } from "../dom.js";
+import { h, meter, put, table } from "../dom.js";
+import { actionsColumn, checkbox, choice, fields, refusal, size, text, whole } from "../form.js";
 import { bytes, count, counted, when } from "../format.js";
 import { problemSheet } from "../notice.js";
+import { replicationRules } from "../replication.js";
 import { paths } from "../router.js";
+import { countUse, sizeUse } from "../sizes.js";
+import { tagRows } from "../tags.js";
 import { pagePath } from "../versions.js";
 
-const GIB = 2 ** 30;
+const EVENTS = new Map([["s3:ObjectCreated:*", "written"], ["s3:ObjectRemoved:*", "deleted"], ["s3:LifecycleExpiration:*", "expired"], ["s3:ObjectTagging:*", "tagged"]]);
 const tagText = (tag) => `${tag.Key}=${tag.Value}`;
-const number = (value, min) => h("input", { type: "number", min, step: min ? 1 : "any", value, required: min > 0 });
+const without = (rules, rule) => (rules.length > 1 ? rules.filter((other) => other !== rule) : null);
 
 /** Yields ever more complete answers. The key of what is due is empty. */
 async function* forecast(name, configuration, signal) {
@@ -50,66 +54,99 @@ function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: da
       markers && "removes delete markers that hide nothing", abort && `aborts uploads after ${counted(abort.DaysAfterInitiation, "day")}`], "nothing")];
 }
 
-function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, signal) {
-  const [prefix, days, place] = [h("input", { placeholder: "all objects", autocapitalize: "none" }), number("", 1), h("div", { class: "stack" })];
+function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, remove, signal) {
+  const [prefix, days, place] = [text("Prefix", { placeholder: "all objects" }), whole("Delete after days", { min: 1, required: true }), h("div", { class: "stack" })];
   if (rules.length) drawForecast(place, name, signal).catch((problem) => put(place, problemSheet(problem)));
   const withRule = () => {
-    const ID = prefix.value ? `expire ${prefix.value}` : "expire";
-    return [...rules.filter((rule) => rule.ID !== ID), { ID, Status: "Enabled", Filter: { Prefix: prefix.value }, Expiration: { Days: Number(days.value) } }];
+    const ID = prefix.value() ? `expire ${prefix.value()}` : "expire";
+    return [...rules.filter((rule) => rule.ID !== ID), { ID, Status: "Enabled", Filter: { Prefix: prefix.value() }, Expiration: { Days: days.value() } }];
   };
-  return [rules.length ? [table("Rules", [["Rule", "break"], ["For", "break"], ["Does"]], rules.map(ruleRow)), place] : h("p", {}, "Objects stay until somebody deletes them."),
-    form("Add the rule", withRule, h("div", { class: "row" }, field("Prefix", prefix), field("Delete after days", days)))];
+  const row = (rule) => [...ruleRow(rule), remove(rule.ID ?? ruleRow(rule)[1], without(rules, rule))];
+  return [rules.length ? [table("Rules", [["Rule", "break"], ["For", "break"], ["Does"], actionsColumn()], rules.map(row)), place] : h("p", {}, "Objects stay until somebody deletes them."),
+    form("Add the rule", withRule, fields(prefix, days))];
 }
 
 function quota({ configuration: now = {} }, name, form, isOperator) {
-  const [size, objects, used] = [number(now.Bytes && now.Bytes / GIB, 0), number(now.Objects, 0), h("div", { class: "stack" })];
-  const gauge = (part, limit, show, unit = "") => (limit === undefined ? h("p", {}, `${show(part)}${unit}, without a limit`)
-    : h("div", { class: "gauge" }, `${show(part)} of ${show(limit)}${unit}${part >= limit ? ": full" : ""}`, meter(limit ? part / limit : 1)));
-  get(`/v1/buckets/${encodeURIComponent(name)}`).then((told) => put(used, gauge(told.bytes + told.open_upload_bytes, now.Bytes, bytes), gauge(told.objects, now.Objects, count, " objects"),
+  const [limit, objects, used] = [size("Size", now.Bytes), whole("Objects", { value: now.Objects, placeholder: "no limit" }), h("div", { class: "stack" })];
+  const line = (use) => (typeof use === "string" ? h("p", {}, `${use}, without a limit`) : use);
+  get(`/v1/buckets/${encodeURIComponent(name)}`).then((told) => put(used, line(sizeUse(told.bytes + told.open_upload_bytes, now.Bytes)), line(countUse(told.objects, now.Objects, " objects")),
     told.open_uploads > 0 && h("p", {}, `That includes ${bytes(told.open_upload_bytes)} in ${counted(told.open_uploads, "open upload")}.`),
     told.user && h("p", { class: "dim" }, `The bucket also counts against the quota of the user ${told.user}, if there is one.`)),
     (problem) => put(used, problemSheet(problem)));
-  const limit = (input, unit) => (input.value ? Math.round(input.value * unit) : undefined);
-  return [used, isOperator && form("Save the quota", () => ({ Bytes: limit(size, GIB), Objects: limit(objects, 1) }),
-    h("div", { class: "row" }, field("GiB", size), field("Objects", objects)))];
+  const wanted = () => (limit.value() === undefined && objects.value() === undefined ? null : { Bytes: limit.value(), Objects: objects.value() });
+  return [used, isOperator && form("Save the quota", wanted, fields(limit, objects))];
 }
 
-function encryption({ configuration: now }, name, form) {
+function encryption({ configuration: now }, name, form, keys) {
   const { ApplyServerSideEncryptionByDefault: used, ...rule } = now?.Rules[0] ?? {};
-  const key = h("input", { placeholder: "the cluster's key", value: used?.KMSMasterKeyID, autocapitalize: "none" });
-  const wanted = () => (key.value ? { SSEAlgorithm: "aws:kms", KMSMasterKeyID: key.value } : { SSEAlgorithm: "AES256" });
+  const named = used?.KMSMasterKeyID ?? "";
+  const key = keys ? choice("Named key", [...new Set(["", ...keys, named])].map((one) => [one, one || "the cluster's key"]), named)
+    : text("Named key", { placeholder: "the cluster's key", value: named });
+  const wanted = () => (key.value() ? { SSEAlgorithm: "aws:kms", KMSMasterKeyID: key.value() } : { SSEAlgorithm: "AES256" });
   return [h("p", {}, used ? "New objects are encrypted." : "New objects are encrypted only if their client asks for it."),
-    form("Encrypt new objects", () => [{ ...rule, ApplyServerSideEncryptionByDefault: wanted() }], h("div", { class: "row" }, field("Named key", key)))];
+    form("Encrypt new objects", () => [{ ...rule, ApplyServerSideEncryptionByDefault: wanted() }], fields(key))];
 }
 
-const tags = ({ configuration: now }, name) => (now?.TagSet.length
-  ? h("p", { class: "break" }, now.TagSet.map(tagText).join(", ")) : command(`holdfast bucket set ${name} --tag team=kelp`));
+function tags({ configuration: now }, name, form) {
+  const list = tagRows(now?.TagSet.map((tag) => [tag.Key, tag.Value]) ?? []);
+  return form("Save the tags", () => (list.value().length ? { TagSet: list.value().map(([Key, Value]) => ({ Key, Value })) } : null), list.node);
+}
 
 const lateEvents = ({ webhook, waiting, waiting_since: since, full }) => h("p", { role: "status" }, h("span", { class: "tag watch" }, full ? "full" : "late"),
   ` ${counted(waiting, "event waits", "events wait")} for ${webhook}, the oldest from `, when(since), ". ",
   full ? "Writes are refused until its receiver confirms them, or the rule is removed." : "None is lost.");
 
-function events({ configuration: now = {}, backlog = [] }, name) {
+function events({ configuration: now = {}, backlog = [] }, name, form, remove, webhooks) {
   const rules = Object.values(now).flat();
-  return rules.length ? [backlog.map(lateEvents), table("Events", [["Webhook", "break"], ["Events", "break"], ["Keys", "break"]], rules.map((rule) => [rule.QueueArn ?? rule.TopicArn ?? rule.LambdaFunctionArn,
-    rule.Events.join(", "), rule.Filter?.Key?.FilterRules?.filter((one) => one.Value).map((one) => `${one.Name} ${one.Value}`).join(", ") || "all"]))]
-    : command(`holdfast webhook set NAME URL && holdfast bucket set ${name} --notify NAME`);
+  const others = (rule) => without(rules, rule) && Object.fromEntries(Object.entries(now).map(([kind, list]) => [kind, list.filter((other) => other !== rule)]));
+  const row = (rule) => {
+    const webhook = (rule.QueueArn ?? rule.TopicArn ?? rule.LambdaFunctionArn).replace(/^(arn:minio:.*):webhook$/, "$1").split(":").pop();
+    const kinds = rule.Events.map((event) => EVENTS.get(event) ?? event).join(", ");
+    const keys = rule.Filter?.Key?.FilterRules?.filter((one) => one.Value).map((one) => `${one.Name} ${one.Value}`).join(", ") || "all";
+    return [webhook, kinds, keys, remove(`for ${webhook} (${kinds}; ${keys})`, others(rule))];
+  };
+  const listed = rules.length ? [backlog.map(lateEvents), table("Events", [["Webhook", "break"], ["When an object is", "break"], ["Keys", "break"], actionsColumn()], rules.map(row))]
+    : h("p", {}, "No webhook is told when objects change.");
+  if (webhooks?.length === 0) return [listed, h("p", {}, h("a", { href: "/console/webhooks" }, "Add a webhook"), " to send events.")];
+  const webhook = webhooks ? choice("Webhook", webhooks.map((one) => [one])) : text("Webhook", { required: true, hint: "The operator knows its name" });
+  const filters = { prefix: text("Keys that begin with", { placeholder: "anything" }), suffix: text("Keys that end with", { placeholder: "anything" }) };
+  const kinds = [...EVENTS].map(([event, word]) => [event, checkbox(word, word !== "tagged")]);
+  const wanted = () => {
+    const Events = kinds.filter(([, box]) => box.value()).map(([event]) => event);
+    if (!Events.length) throw refusal("no event is chosen", "choose at least one");
+    const FilterRules = Object.entries(filters).map(([Name, one]) => ({ Name, Value: one.value() })).filter((one) => one.Value);
+    const rule = { QueueArn: `arn:aws:sqs:::${webhook.value()}`, Events, Filter: FilterRules.length ? { Key: { FilterRules } } : undefined };
+    return { ...now, QueueConfigurations: [...now.QueueConfigurations ?? [], rule] };
+  };
+  return [listed, form("Send events", wanted, [fields(webhook, filters.prefix, filters.suffix),
+    h("div", { class: "row", role: "group", "aria-label": "When an object is" }, h("span", { class: "dim" }, "When an object is"), kinds.map(([, box]) => box.node))])];
 }
 
-export function show(main, here) {
-  async function warning(rules, progress) {
-    let due;
-    for await (const sum of forecast(here.name, rules, here.signal)) {
-      progress(`${count(sum.examined)} keys so far…`);
-      due = sum.days[""];
-    }
-    return due && `${counted(due.objects, "object")} with ${bytes(due.bytes)} will be deleted for good at once.`;
+/** Says what these rules, or the stored ones, delete at once. Undefined: nothing. */
+export async function dueInWords(name, rules, progress, signal) {
+  let due;
+  for await (const sum of forecast(name, rules, signal)) {
+    progress(`${count(sum.examined)} keys so far…`);
+    due = sum.days[""];
   }
-  return showConfigurations(main, here, [
-    { kind: "lifecycle", title: "Expiry", content: (...given) => expiry(...given, here.signal), removal: "Nothing expires any more.", warning },
-    { kind: "quota", title: "Quota", content: (...given) => quota(...given, here.session.manages_keys) },
-    { kind: "encryption", title: "Encryption", content: encryption, removal: "Encrypted objects stay so." },
-    { kind: "tagging", title: "Tags", content: tags },
-    { kind: "notification", title: "Events", content: events, removal: "Events that wait are still sent." },
+  return due && `${counted(due.objects, "object")} with ${bytes(due.bytes)} will be deleted for good at once.`;
+}
+
+export async function show(main, here) {
+  const { name, signal, session: { manages_keys: isOperator } } = here;
+  // Only an operator may list these, and a gateway does not list all of them. Others type a name.
+  const names = (path, pick) => (isOperator ? get(path, {}, signal).then(pick, () => undefined) : undefined);
+  const [keys, webhooks, remotes] = await Promise.all([
+    names("/v1/encryption-keys", (answer) => answer.names),
+    names("/v1/webhooks", (answer) => answer.webhooks.map((one) => one.name)),
+    names("/v1/remotes", (answer) => answer.remotes.map((one) => one.name)),
   ]);
+  return showConfigurations(main, here, [
+    { kind: "lifecycle", title: "Expiry", content: (...given) => expiry(...given, signal), removal: "Nothing expires any more.", warning: (rules, progress) => dueInWords(name, rules, progress, signal) },
+    { kind: "quota", title: "Quota", content: (now, name, form) => quota(now, name, form, isOperator), isReadOnly: !isOperator },
+    { kind: "encryption", title: "Encryption", content: (now, name, form) => encryption(now, name, form, keys), removal: "Encrypted objects stay so." },
+    { kind: "tagging", title: "Tags", content: tags },
+    { kind: "notification", title: "Events", content: (...given) => events(...given, webhooks), removal: "Events that wait are still sent." },
+    remotes && { kind: "replication", title: "Replication", content: (now, name, form, remove) => replicationRules(now.configuration, remotes, form, remove), removal: "What was sent stays at the target." },
+  ].filter(Boolean));
 }

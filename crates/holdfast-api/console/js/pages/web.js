@@ -1,30 +1,32 @@
 // The website and the CORS rules of a bucket. Only the Access page makes it public.
 
 import { showConfigurations } from "../configurations.js";
-import { field, h, table } from "../dom.js";
+import { h, table } from "../dom.js";
+import { actionsColumn, choice, fields, text } from "../form.js";
 import { paths } from "../router.js";
 
 function website({ configuration: now = {}, url, public: isPublic }, name, form) {
-  const index = h("input", { required: true, value: now.IndexDocument?.Suffix ?? "index.html" });
-  const error = h("input", { value: now.ErrorDocument?.Key });
+  const index = text("Index page", { required: true, value: now.IndexDocument?.Suffix ?? "index.html" });
+  const error = text("Error page", { value: now.ErrorDocument?.Key });
   const link = h("p", { class: "break" }, url ? h("a", { href: url }, url) : "This bucket is not a website.");
   if (now.RedirectAllRequestsTo) return [link, h("p", {}, `It redirects to ${now.RedirectAllRequestsTo.HostName}.`)];
   return [link, !isPublic && h("p", {}, "Visitors see only public files. ", h("a", { href: paths.access(name) }, "Make files public…")),
-    form("Save the website", () => ({ ...now, IndexDocument: { Suffix: index.value }, ErrorDocument: error.value ? { Key: error.value } : undefined }),
-      h("div", { class: "row" }, field("Index page", index), field("Error page", error)))];
+    form("Save the website", () => ({ ...now, IndexDocument: { Suffix: index.value() }, ErrorDocument: error.value() ? { Key: error.value() } : undefined }),
+      fields(index, error))];
 }
 
-function cors({ configuration: now }, name, form) {
+function cors({ configuration: now }, name, form, remove) {
   const rules = now?.CORSRules ?? [];
-  const origin = h("input", { required: true, pattern: "\\*|[a-z]+:/{2}[^\\/ ]+/?", placeholder: "Protocol and host, or *" });
-  const methods = h("select", {}, ["GET, HEAD", "GET, HEAD, PUT, POST, DELETE"].map((list) => h("option", {}, list)));
+  const origin = text("Origin", { required: true, pattern: "\\*|[a-z]+:/{2}[^\\/ ]+/?", placeholder: "Protocol and host, or *" });
+  const methods = choice("Methods", [["GET, HEAD"], ["GET, HEAD, PUT, POST, DELETE"]]);
   const rule = () => ({
-    AllowedOrigins: [origin.value.replace(/\/$/, "").toLowerCase()], AllowedMethods: methods.value.split(", "),
+    AllowedOrigins: [origin.value().replace(/\/$/, "").toLowerCase()], AllowedMethods: methods.value().split(", "),
     AllowedHeaders: ["*"], ExposeHeaders: ["ETag", "Content-Range"], MaxAgeSeconds: 600,
   });
-  return [now ? table("Rules", [["Origins", "break"], ["Methods"]], rules.map((one) => [one.AllowedOrigins.join(", "), one.AllowedMethods.join(", ")]))
+  return [now ? table("Rules", [["Origins", "break"], ["Methods"], actionsColumn()], rules.map((one) => [one.AllowedOrigins.join(", "), one.AllowedMethods.join(", "),
+    remove(`for ${one.AllowedOrigins.join(", ")}`, rules.length > 1 ? rules.filter((other) => other !== one) : null)]))
     : h("p", {}, "Scripts of other sites cannot read this bucket's answers."),
-  form("Add the rule", () => [...rules, rule()], h("div", { class: "row" }, field("Origin", origin), field("Methods", methods)))];
+  form("Add the rule", () => [...rules, rule()], fields(origin, methods))];
 }
 
 const removal = "Public files stay public.";

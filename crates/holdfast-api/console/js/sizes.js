@@ -1,0 +1,45 @@
+// @ts-check
+// Limits as people write them, and their use. A quota that was set as 2 TB is shown as 2 TB, and not as 1.8 TiB.
+
+import { h, meter } from "./dom.js";
+import { bytes, count } from "./format.js";
+
+/**
+ * The units of the command line, largest first.
+ * @type {[string, number][]}
+ */
+const UNITS = [["PiB", 2 ** 50], ["PB", 1e15], ["TiB", 2 ** 40], ["TB", 1e12], ["GiB", 2 ** 30], ["GB", 1e9], ["MiB", 2 ** 20], ["MB", 1e6],
+  ["KiB", 2 ** 10], ["KB", 1e3], ["B", 1]];
+
+/**
+ * Undefined unless the text is a number with a unit. A bare number is refused, because nobody means bytes by "10".
+ * @type {(text: string) => number | undefined}
+ */
+export function parseSize(text) {
+  const [, number, unit] = /^\s*(\d+(?:\.\d+)?)\s*([a-z]+)\s*$/i.exec(text) ?? [];
+  const factor = UNITS.find(([name]) => [unit, `${unit}b`].some((written) => written?.toLowerCase() === name.toLowerCase()))?.[1];
+  return factor && Number(number) * factor < 2 ** 63 ? Math.round(Number(number) * factor) : undefined;
+}
+
+/**
+ * The size in the largest unit that divides it, so that saving a form again changes nothing.
+ * @type {(size: number) => string}
+ */
+export function exactSize(size) {
+  const [unit, factor] = UNITS.find(([, factor]) => size > 0 && size % factor === 0) ?? ["B", 1];
+  return `${size / factor} ${unit}`;
+}
+
+/** @type {(size: number) => string} */
+const limitSize = (size) => (parseInt(exactSize(size)) < 10_000 ? exactSize(size) : bytes(size));
+
+/** @type {(used: number, limit: number, text: string) => HTMLElement} */
+const gauge = (used, limit, text) => h("div", { class: used >= limit ? "gauge full" : "gauge" }, text, used >= limit && ": full", meter(limit ? used / limit : 1));
+
+/** @type {(used: number | null, limit?: number | null) => HTMLElement | string} */
+export const sizeUse = (used, limit) =>
+  (used === null ? "cannot be counted now" : typeof limit === "number" ? gauge(used, limit, `${bytes(used)} of ${limitSize(limit)}`) : bytes(used));
+
+/** @type {(used: number | null, limit?: number | null, unit?: string) => HTMLElement | string} */
+export const countUse = (used, limit, unit = "") =>
+  (used === null ? "cannot be counted now" : typeof limit === "number" ? gauge(used, limit, `${count(used)} of ${count(limit)}${unit}`) : `${count(used)}${unit}`);
