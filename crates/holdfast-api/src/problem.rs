@@ -27,6 +27,10 @@ pub(crate) struct Problem {
     pub(crate) down: Vec<String>,
 }
 
+/// The code of a problem, which travels in the extensions of its response to the audit log.
+#[derive(Clone, Copy)]
+pub(crate) struct ProblemCode(pub(crate) &'static str);
+
 pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
 
 const TRY_AGAIN: &str = "try again with the same request id, so that the write is applied once";
@@ -281,7 +285,7 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_digest", message, SEND_AGAIN)
     }
 
-    fn into_json(self) -> ProblemJson {
+    pub(crate) fn into_json(self) -> ProblemJson {
         ProblemJson {
             status: "failure".into(),
             error: self.error.into(),
@@ -429,8 +433,9 @@ impl From<WriteError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let status = self.status;
+        let (status, code) = (self.status, ProblemCode(self.error));
         let mut response = (status, SortedJson(self.into_json())).into_response();
+        response.extensions_mut().insert(code);
         // A retry can help: load goes down, and disk space may be freed.
         if matches!(
             status,

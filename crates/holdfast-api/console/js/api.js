@@ -86,6 +86,9 @@ export async function send(method, path, document, options = {}) {
   return (await ask(method, path, { ...options, headers, body })).json();
 }
 
+/** The URL from which a link downloads a zip. */
+export const zipOf = (bucket, query) => `/console/zip/${encodeURIComponent(bucket)}?token=${previewToken}&${query}`;
+
 /** The URL from which page elements read an object. */
 export function previewOf(bucket, key, { sibling, versionId, download } = {}) {
   const path = `/console/preview/${encodeURIComponent(bucket)}/${segment(key)}`;

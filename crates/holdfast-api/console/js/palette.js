@@ -1,27 +1,34 @@
-// Finds pages, buckets, nodes, keys, actions, and objects by prefix (`bucket/prefix`). Opens with `/` or
-// Ctrl-K.
+// Finds pages, buckets, nodes, keys, actions, and objects by any part of their name or by prefix
+// (`bucket/prefix`). Opens with `/` or Ctrl-K.
 
 import { get } from "./api.js";
 import { h, put } from "./dom.js";
-import { bytes } from "./format.js";
+import { findInBuckets } from "./files/find.js";
+import { visible } from "./files/names.js";
+import { bytes, counted } from "./format.js";
 import { live } from "./live.js";
-import { go, mayOpen, paths } from "./router.js";
+import { go, pagesOf, paths, route } from "./router.js";
 
-const SHOWN_MAX = 12;
+const SHOWN_MAX = 16;
 const OBJECTS_MAX = 8;
+const TYPING_PAUSE_MS = 200;
 
 export function open({ session, signOut }) {
   const known = pages();
   let shown = [];
   let at = 0;
-  let asked = 0;
+  let searching = new AbortController();
+  const status = h("p", { class: "palette-status small dim", role: "status" });
   const list = h("ul", { role: "listbox", id: "palette-list", "aria-label": "Found" });
   const input = h("input", {
     role: "combobox", "aria-expanded": "true", "aria-controls": "palette-list", "aria-autocomplete": "list", "aria-label": "Find",
-    placeholder: "A page, node, bucket, key, or bucket/prefix", autocomplete: "off", spellcheck: "false", on: { input: find },
+    placeholder: "A file, page, bucket, node or key", autocomplete: "off", spellcheck: "false", on: { input: find },
   });
   const dialog = h("dialog", { "aria-label": "Find", on: {
-    close: () => dialog.remove(),
+    close: () => {
+      searching.abort();
+      dialog.remove();
+    },
     click: (event) => { if (event.target === dialog) dialog.close(); },
     keydown: (event) => {
       const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
@@ -30,18 +37,16 @@ export function open({ session, signOut }) {
       else return;
       event.preventDefault();
     },
-  } }, input, list);
+  } }, input, list, status);
 
   function pages() {
     const entry = (title, kind, path) => ({ title, kind, act: () => go(path) });
     const found = [
-      entry("Ring", "page", "/console/ring"), entry("Buckets", "page", "/console/buckets"), entry("Nodes", "page", "/console/nodes"),
-      entry("Layout", "page", "/console/layout"), entry("Imports", "page", "/console/imports"),
-      entry("Conflicts", "page", "/console/conflicts"), entry("Activity", "page", "/console/activity"), entry("Keys", "page", "/console/keys"),
+      ...pagesOf(session).map(({ title, path }) => entry(title, "page", path)),
       ...(live.view?.members || []).map((one) => entry(one.name, "node", paths.node(one.name))),
       entry("New bucket", "action", "/console/buckets?new=1"),
       { title: "Sign out", kind: "action", act: signOut },
-    ].filter(({ title }) => mayOpen(session, title.toLowerCase()));
+    ];
     get("/v1/buckets").then(({ buckets }) => {
       found.push(...buckets.map((one) => entry(one.name, "bucket", paths.bucket(one.name))));
       find();
@@ -56,31 +61,57 @@ export function open({ session, signOut }) {
   }
 
   async function find() {
-    asked += 1;
-    const ours = asked;
+    searching.abort();
+    searching = new AbortController();
+    const { signal } = searching;
     const text = input.value.trim();
     const wanted = text.toLowerCase();
     const rank = (title) => (title.toLowerCase().startsWith(wanted) ? 0 : 1);
-    show(known.filter(({ title }) => title.toLowerCase().includes(wanted)).sort((a, b) => rank(a.title) - rank(b.title)));
+    const named = known.filter(({ title }) => title.toLowerCase().includes(wanted)).sort((a, b) => rank(a.title) - rank(b.title));
+    show(named, 0);
+    put(status);
+    if (text.length < 2) return;
     const [, bucket, prefix] = /^(?:s3:\/\/|hf:\/\/)?([a-z0-9.-]{3,63})\/(.*)$/.exec(text) || [];
-    if (!bucket) return;
-    try {
-      const page = await get(`/v1/buckets/${encodeURIComponent(bucket)}/objects`, { prefix, limit: OBJECTS_MAX });
-      if (ours !== asked) return;
-      show([
-        { title: `${bucket}/${prefix}…`, kind: "list", act: () => go(paths.bucket(bucket, { prefix })) },
-        ...page.objects.map((one) => ({ title: `${bucket}/${one.key}`, kind: bytes(one.size), act: () => go(paths.object(bucket, one.key)) })),
-      ]);
-    } catch {
-      // The bucket does not exist. Its name may be incomplete.
-    }
+    // What looks like a bucket may be a folder, so a failed listing leads to the search.
+    const page = bucket && await get(`/v1/buckets/${encodeURIComponent(bucket)}/objects`, { prefix, limit: OBJECTS_MAX }, signal).catch(() => null);
+    if (!page) await new Promise((resolve) => setTimeout(resolve, TYPING_PAUSE_MS));
+    if (signal.aborted) return;
+    if (!page) return searchNames(text, named, signal);
+    show([
+      { title: `${bucket}/${prefix}…`, kind: "list", act: () => go(paths.bucket(bucket, { prefix })) },
+      ...page.objects.map((one) => objectEntry({ bucket, ...one })),
+    ], 0);
   }
 
-  function show(found) {
+  function objectEntry({ bucket, key, size }) {
+    const isFolder = key.endsWith("/") && !size;
+    const path = isFolder ? paths.bucket(bucket, { prefix: key }) : paths.object(bucket, key);
+    return { title: `${bucket}/${visible(key)}`, kind: isFolder ? "folder" : bytes(size), act: () => go(path) };
+  }
+
+  /** The open bucket comes first. A bucket that may have more matches gets an entry that searches all of it. */
+  async function searchNames(search, named, signal) {
+    const isOpen = (bucket) => Number(bucket === route().name);
+    const buckets = known.filter(({ kind }) => kind === "bucket").map(({ title }) => title).sort((a, b) => isOpen(b) - isOpen(a));
+    let words = named.length ? "" : "Nothing is found.";
+    for await (const { matches, examined, unfinished, refused } of findInBuckets(buckets, search, OBJECTS_MAX, signal)) {
+      const withMore = new Set([...matches.slice(OBJECTS_MAX).map(({ bucket }) => bucket), ...unfinished]);
+      const further = [...withMore].slice(0, 3).map((bucket) =>
+        ({ title: `Search all of ${bucket} for “${search}”`, kind: "search", act: () => go(paths.bucket(bucket, { search })) }));
+      show([...named, ...matches.slice(0, OBJECTS_MAX).map(objectEntry), ...further], at);
+      words = `${counted(matches.length, "match", "matches")} among ${unfinished.length ? "the first " : ""}${counted(examined, "name")}.`;
+      if (refused.length) words += ` ${counted(refused.length, "bucket")} could not be listed.`;
+      put(status, `Searching… ${words}`);
+    }
+    if (!signal.aborted) put(status, words);
+  }
+
+  function show(found, chosen) {
     shown = found.slice(0, SHOWN_MAX);
     put(list, shown.map((one, index) => h("li", { role: "option", id: `found-${index}`, on: { click: () => take(one), pointermove: () => choose(index) } },
       h("span", {}, one.title), h("span", {}, one.kind))));
-    choose(0);
+    input.removeAttribute("aria-activedescendant");
+    choose(Math.max(0, Math.min(chosen, shown.length - 1)));
   }
 
   function choose(index) {

@@ -3,6 +3,7 @@
 
 import { HEADERS, Problem, at, get, send } from "./api.js";
 import { h, put } from "./dom.js";
+import { askAboutTaken, numbered, visible } from "./files/names.js";
 import { bytes, counted } from "./format.js";
 import { dock, explain, say, sayProblem } from "./notice.js";
 
@@ -45,13 +46,14 @@ export async function droppedFiles(transfer) {
   return found;
 }
 
-/** Whether a key holds an object. A key that may only write cannot find out, and is not asked. */
+/** Whether a key holds an object. Null for an access key that may not find out. */
 async function exists(bucket, key) {
   try {
     return (await get(at(bucket, "meta", key))).versions.some((version) => version.kind === "value");
   } catch (problem) {
     // With 400 the name is not valid, which its upload will say.
-    if ([400, 403, 404].includes(problem.status)) return false;
+    if ([400, 404].includes(problem.status)) return false;
+    if (problem.status === 403) return null;
     throw problem;
   }
 }
@@ -67,7 +69,11 @@ async function existing(bucket, prefix, files) {
   }
   const [left, taken] = [[...files], []];
   await Promise.all(Array.from({ length: AT_ONCE }, async () => {
-    for (let one = left.shift(); one; one = left.shift()) if (await exists(bucket, prefix + one.path)) taken.push(one);
+    for (let one = left.shift(); one; one = left.shift()) {
+      const isTaken = await exists(bucket, prefix + one.path);
+      if (isTaken) taken.push(one);
+      one.isUnchecked = isTaken === null;
+    }
   }));
   return taken;
 }
@@ -75,34 +81,17 @@ async function existing(bucket, prefix, files) {
 /** `cat.jpg` becomes `cat (2).jpg`, or gets the first higher number that is free. */
 async function freePath(bucket, prefix, path, used) {
   for (let number = 2; ; number += 1) {
-    const other = path.replace(/(?<=[^/])(\.[^./]+)?$/, (ending) => ` (${number})${ending}`);
+    const other = numbered(path, number);
     if (used.has(other) || await exists(bucket, prefix + other)) continue;
     used.add(other);
     return other;
   }
 }
 
-/** Resolves to the title of the button that the user chooses. */
-function choose(taken) {
-  return new Promise((resolve) => {
-    const button = (title, kind) => h("button", { type: "button", class: kind, on: { click: () => {
-      sheet.remove();
-      resolve(title);
-    } } }, title);
-    const names = taken.slice(0, 3).map(({ path }) => path).join(", ") + (taken.length > 3 ? ", …" : "");
-    const sheet = h("section", { class: "sheet stack", role: "alertdialog", "aria-label": "Names that exist" },
-      h("h2", {}, `${counted(taken.length, "name exists", "names exist")} already`),
-      h("p", { class: "break" }, names), h("p", { class: "dim" }, "What you replace cannot be brought back, unless versioning is enabled."),
-      h("div", { class: "row" }, button("Replace", "danger"), button("Keep both"), button("Skip")));
-    dock.append(sheet);
-    sheet.querySelector("button:last-child").focus();
-  });
-}
-
 /** The files to send, after the user has decided about names that exist. */
 async function decided(bucket, prefix, files) {
   const taken = await existing(bucket, prefix, files);
-  const choice = taken.length && await choose(taken);
+  const choice = taken.length && await askAboutTaken(taken.map(({ path }) => path));
   if (!choice || choice === "Replace") return files;
   const [skipped, used] = [new Set(taken), new Set(files.map(({ path }) => path))];
   const chosen = files.filter((one) => !skipped.has(one));
@@ -116,14 +105,16 @@ export async function upload(bucket, prefix, wanted, done) {
   const files = wanted.length ? await decided(bucket, prefix, wanted).catch(sayProblem) : [];
   if (!files?.length) return;
   const batch = { left: files.length, done };
-  for (const { path, file } of files) queue.push(new Transfer(bucket, prefix + path, file, batch));
+  for (const { path, file, isUnchecked } of files) queue.push(new Transfer(bucket, prefix + path, file, batch, isUnchecked));
   showPanel();
   work();
 }
 
 class Transfer {
-  constructor(bucket, key, file, batch) {
+  constructor(bucket, key, file, batch, isUnchecked) {
     Object.assign(this, { bucket, key, file, batch, state: "waiting", upload: null, parts: [], sent: new Map(), requests: new Set() });
+    // If the name could not be checked, the write itself refuses to replace an object, and the user is asked then.
+    this.condition = isUnchecked ? { "If-None-Match": "*" } : {};
     this.partBytes = Math.max(PART, Math.ceil(file.size / PARTS_MAX));
     this.inParts = file.size > WHOLE_MAX;
     this.next = 1;
@@ -131,7 +122,7 @@ class Transfer {
     this.bar = h("progress", { max: Math.max(1, file.size), value: 0, "aria-label": `${key}, sent` });
     this.word = h("span", { class: "dim small" });
     this.acts = h("span", { class: "row" });
-    this.row = h("li", {}, h("span", { class: "name", title: key }, key), this.acts, this.bar, this.word);
+    this.row = h("li", {}, h("span", { class: "name", title: key }, visible(key)), this.acts, this.bar, this.word);
     this.tell();
   }
 
@@ -147,6 +138,7 @@ class Transfer {
     this.word.textContent = {
       waiting: `waiting, ${size}`, sending: `${bytes(sent)} of ${size}`, paused: `paused at ${bytes(sent)} of ${size}`,
       done: `${size}, on disk`, failed: problem ? explain(problem).join(" ") : "failed", over: "cancelled",
+      taken: "this name exists already",
     }[this.state];
     // A button that is replaced with each progress report loses clicks and the focus.
     if (this.shownState === this.state) return;
@@ -157,6 +149,7 @@ class Transfer {
       sending: [act("Pause", () => this.pause()), act("Cancel", () => this.giveUp())],
       paused: [act("Go on", () => this.resume()), act("Cancel", () => this.giveUp())],
       failed: [act("Try again", () => this.resume()), act("Cancel", () => this.giveUp())],
+      taken: [act("Replace", () => this.replace()), act("Skip", () => this.giveUp())],
       done: [], over: [],
     }[this.state]);
     tellPanel();
@@ -175,6 +168,11 @@ class Transfer {
     work();
   }
 
+  replace() {
+    this.condition = {};
+    this.resume();
+  }
+
   async giveUp() {
     this.pause();
     this.state = "over";
@@ -186,7 +184,7 @@ class Transfer {
   fail(problem) {
     if (this.state !== "sending") return;
     this.pause();
-    this.state = "failed";
+    this.state = problem.status === 412 ? "taken" : "failed";
     this.tell(problem);
   }
 
@@ -202,10 +200,11 @@ class Transfer {
     this.state = "sending";
     const number = this.next;
     this.next += 1;
-    if (this.parts[number - 1]) return;
+    // All parts are there if only the completion has failed.
+    if (this.parts[number - 1]) return number === this.count && this.parts.filter(Boolean).length === this.count ? this.complete() : undefined;
     const type = this.file.type || "application/octet-stream";
     if (!this.inParts) {
-      await this.send(at(this.bucket, "objects", this.key), this.file, 1, { "Content-Type": type });
+      await this.send(at(this.bucket, "objects", this.key), this.file, 1, { "Content-Type": type, ...this.condition });
       this.finish();
       return;
     }
@@ -222,7 +221,7 @@ class Transfer {
 
   async complete() {
     const parts = this.parts.map(({ number, etag }) => ({ number, etag }));
-    await send("POST", at(this.bucket, "uploads", this.key), { parts }, { query: { upload: this.upload } });
+    await send("POST", at(this.bucket, "uploads", this.key), { parts }, { query: { upload: this.upload }, headers: this.condition });
     this.finish();
   }
 

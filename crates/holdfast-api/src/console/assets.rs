@@ -21,6 +21,10 @@ macro_rules! files {
 files![
     "style.css",
     "ring.css",
+    "overview.css",
+    "js/charts.js",
+    "js/top.js",
+    "js/pages/overview.js",
     "icon.svg",
     "js/main.js",
     "js/api.js",
@@ -41,9 +45,36 @@ files![
     "js/share.js",
     "js/policy.js",
     "js/rights.js",
-    "js/roles.js",
+    "forms.css",
+    "js/form.js",
+    "js/collection.js",
+    "js/credentials.js",
+    "js/links.js",
+    "js/replication.js",
+    "js/sizes.js",
+    "js/tags.js",
+    "js/upkeep.js",
+    "js/pages/remotes.js",
+    "js/pages/roles.js",
+    "js/pages/secrets.js",
+    "js/pages/users.js",
+    "js/pages/webhooks.js",
     "js/lock.js",
     "js/versions.js",
+    "files.css",
+    "js/files/download.js",
+    "js/files/find.js",
+    "js/files/folder.js",
+    "js/files/forms.js",
+    "js/files/icons.js",
+    "js/files/listing.js",
+    "js/files/move.js",
+    "js/files/names.js",
+    "js/files/remove.js",
+    "js/files/scan.js",
+    "js/files/selection.js",
+    "js/files/task.js",
+    "js/files/views.js",
     "js/pages/deleted.js",
     "js/pages/history.js",
     "js/pages/rewind.js",
@@ -161,6 +192,7 @@ fn kind_of(name: &str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::path::{Path, PathBuf};
 
     use super::{FILES, PAGE, page_text};
@@ -191,7 +223,48 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 240 * 1024, "{bytes} bytes");
+        assert!(bytes < 512 * 1024, "{bytes} bytes");
+    }
+
+    /// Adds a file and all that it imports statically. Other pages are imported when they are opened.
+    fn add_with_imports(name: &str, loaded: &mut BTreeMap<String, &'static [u8]>) {
+        let (_, bytes) = FILES.iter().find(|(known, _)| *known == name).expect(name);
+        if loaded.insert(name.to_owned(), bytes).is_some() {
+            return;
+        }
+        for after in str::from_utf8(bytes).unwrap().split(" from \".").skip(1) {
+            let relative = format!(".{}", after.split('"').next().unwrap());
+            let mut path: Vec<&str> = name.split('/').collect();
+            path.pop();
+            for segment in relative.split('/').filter(|segment| *segment != ".") {
+                match segment {
+                    ".." => drop(path.pop()),
+                    _ => path.push(segment),
+                }
+            }
+            add_with_imports(&path.join("/"), loaded);
+        }
+    }
+
+    /// A link can lead to any page, so each one may be the first that a browser loads.
+    #[test]
+    fn the_first_page_is_small() {
+        for (page, _) in FILES.iter().filter(|(name, _)| name.starts_with("js/pages/")) {
+            let mut loaded = BTreeMap::from([("index.html".to_owned(), PAGE.as_bytes())]);
+            let linked = PAGE.split("\"{assets}/").skip(1);
+            for name in linked.filter_map(|after| after.split('"').next()).chain([*page]) {
+                add_with_imports(name, &mut loaded);
+            }
+            let compressed = loaded.values().map(|bytes| {
+                let encoder = flate2::read::GzEncoder::new(*bytes, flate2::Compression::default());
+                std::io::copy(&mut { encoder }, &mut std::io::sink()).unwrap()
+            });
+            let bytes: u64 = compressed.sum();
+            assert!(
+                loaded.contains_key("js/dom.js") && bytes < 100 * 1024,
+                "{page}: {bytes} bytes"
+            );
+        }
     }
 
     /// The content security policy forbids inline code and foreign resources. A browser reports a

@@ -13,6 +13,9 @@ use http::uri::{PathAndQuery, Uri};
 /// Path prefix of embedded objects.
 pub(crate) const PATH: &str = "/console/preview/";
 
+/// Path prefix of zip downloads. A link cannot send the console's header either.
+const ZIP_PATH: &str = "/console/zip/";
+
 /// How the browser is to present the object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Preview {
@@ -24,6 +27,15 @@ pub(crate) enum Preview {
 
 /// Translates the URI of a preview into that of the equivalent REST read.
 pub(crate) fn read(uri: &Uri) -> Option<(Uri, Preview)> {
+    if let Some(bucket) = uri.path().strip_prefix(ZIP_PATH) {
+        let fields = uri.query().unwrap_or_default().split('&');
+        let query: Vec<_> = fields.filter(|field| !field.starts_with("token=")).collect();
+        let path = format!("/v1/buckets/{bucket}/zip?{}", query.join("&"));
+        return Some((
+            with_path(uri, path).filter(|_| !bucket.contains('/'))?,
+            Preview::Download,
+        ));
+    }
     let target = uri.path().strip_prefix(PATH)?;
     let (bucket, key) = target.split_once('/')?;
     let (mut selectors, mut how) = (Vec::new(), Preview::Shown);
@@ -39,9 +51,13 @@ pub(crate) fn read(uri: &Uri) -> Option<(Uri, Preview)> {
         path.push('?');
         path.push_str(&selectors.join("&"));
     }
+    Some((with_path(uri, path)?, how))
+}
+
+fn with_path(uri: &Uri, path: String) -> Option<Uri> {
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(path).ok()?);
-    Some((Uri::from_parts(parts).ok()?, how))
+    Uri::from_parts(parts).ok()
 }
 
 /// Content types that are displayed. They contain no code, or `sandbox` keeps it from running.
@@ -127,7 +143,10 @@ mod tests {
         assert_eq!(to.query(), None);
         let (to, _) = read(&uri("/console/preview/photos/c?token=t&version_id=null&download")).unwrap();
         assert_eq!(to, "/v1/buckets/photos/objects/c?version_id=null");
+        let (to, _) = read(&uri("/console/zip/photos?token=t&select=a")).unwrap();
+        assert_eq!(to, "/v1/buckets/photos/zip?select=a");
         for other in [
+            "/console/zip/photos/objects/a",
             "/console/preview/photos",
             "/v1/buckets/a/objects/b",
             "/console/preview/",

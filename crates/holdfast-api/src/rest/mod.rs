@@ -10,6 +10,7 @@
 
 mod access;
 mod admission;
+mod audited_routes;
 mod buckets;
 mod cluster;
 mod inputs;
@@ -65,6 +66,7 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("holdfast-requ
 /// The REST service.
 pub struct RestApp {
     router: Router<()>,
+    backend: Arc<Backend>,
     /// Shared with gRPC, so that both judge the cluster's health by the same reports.
     pub(crate) watch: Arc<WatchState>,
     authenticator: Arc<RestAuthenticator>,
@@ -108,6 +110,7 @@ impl RestApp {
         Self {
             watch: Arc::clone(shared.watch.state()),
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
+            backend,
             authenticator,
             s3_port: OtherPort::s3(config),
             header_bytes_max: config.limits.header_bytes_max,
@@ -128,8 +131,12 @@ impl RestApp {
             request.uri().clone(),
             connection,
         );
+        log_entry.count_load_in(&self.authenticator.backend().load);
         let preview = console::previewed(request.uri());
         let uri = preview.as_ref().map_or(request.uri(), |(read, _)| read);
+        log_entry.audit_in(&self.backend, (&request, connection), || {
+            audited_routes::describe(request.method(), uri.path(), request.headers())
+        });
         target::record(uri.path(), log_entry.note());
         let holds_back_nothing = is_held_back(&request) && http_body::Body::is_end_stream(request.body());
         let mut response = match self.prepare(request, connection, &log_entry).await {
@@ -190,7 +197,7 @@ impl RestApp {
                 "send less metadata",
             ));
         }
-        let source = connection.source_of(&head).with_request_id(log_entry.request_id());
+        let source = log_entry.source(connection.source_of(&head));
         if let Some((read, _)) = console::previewed(&head.uri) {
             let caller = self.authenticator.element_caller(&head, &source).await?;
             log_entry.note().identify("objects", Some(caller.principal.clone()));
@@ -252,8 +259,8 @@ fn is_held_back<B>(request: &Request<B>) -> bool {
 fn operation(head: &http::request::Parts) -> &'static str {
     let mut segments = head.uri.path().split('/').skip(2);
     match (segments.next(), segments.nth(1)) {
-        (Some("buckets"), Some("objects")) => "objects",
-        (Some("buckets"), Some("meta")) => "meta",
+        (Some("buckets"), Some("objects" | "delete" | "move" | "zip")) => "objects",
+        (Some("buckets"), Some("meta" | "tags")) => "meta",
         (Some("buckets"), Some("transfers")) => "transfers",
         (Some("transfers"), _) => "transfer",
         (Some("buckets"), Some("uploads")) => "uploads",
@@ -264,6 +271,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("buckets"), _) => "buckets",
         (Some("keys"), _) => "keys",
         (Some("users"), _) => "users",
+        (Some("audit"), _) => "audit",
         (Some("secrets"), _) => "secrets",
         (Some("webhooks"), _) => "webhooks",
         (Some("remotes"), _) => "remotes",
@@ -280,6 +288,8 @@ fn operation(head: &http::request::Parts) -> &'static str {
         (Some("free-space"), _) => "free-space",
         (Some("layout"), _) => "layout",
         (Some("stats"), _) => "stats",
+        (Some("top"), _) => "top",
+        (Some("overview"), _) => "overview",
         (Some("cluster"), _) if head.uri.path() == "/v1/cluster/stream" => "stream",
         (Some("cluster"), _) if head.uri.path() == "/v1/cluster/events" => "events",
         (Some("cluster"), _) => "cluster",
@@ -309,6 +319,8 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
         .merge(import_resources())
         .merge(backup_resources())
+        .merge(audit_resources())
+        .merge(batch_resources())
         .merge(version_resources())
         .merge(remote_resources())
         .routes(routes!(openapi::document))
@@ -392,8 +404,10 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(access::users::list))
         .routes(routes!(access::users::read))
         .routes(routes!(access::users::set_quota))
+        .routes(routes!(access::users::set_key_limit))
         .routes(routes!(cluster::join_token::create))
         .routes(routes!(access::secrets::list))
+        .routes(routes!(access::fingerprints::list))
         .routes(routes!(access::secrets::replace))
         .routes(routes!(access::roles::list))
         .routes(routes!(access::roles::set, access::roles::delete))
@@ -402,6 +416,14 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::health::live))
         .routes(routes!(cluster::health::ready))
         .routes(routes!(cluster::metrics::read))
+        .routes(routes!(cluster::usage::top))
+        .routes(routes!(cluster::usage::overview))
+}
+
+fn audit_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(cluster::audit::status, cluster::audit::enable, cluster::audit::disable))
+        .routes(routes!(cluster::audit::search))
 }
 
 fn import_resources() -> OpenApiRouter<Arc<RestState>> {
@@ -424,6 +446,13 @@ fn backup_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(portable::restore_versions))
 }
 
+fn batch_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
+        .routes(routes!(objects::batches::delete))
+        .routes(routes!(objects::batches::move_objects))
+        .routes(routes!(objects::zip::download))
+}
+
 fn version_resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::new()
         .routes(routes!(buckets::versioning::read, buckets::versioning::change))
@@ -432,6 +461,7 @@ fn version_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(objects::versions::restore))
         .routes(routes!(objects::versions::plan_rewind))
         .routes(routes!(objects::lock::read, objects::lock::change))
+        .routes(routes!(objects::tags::read, objects::tags::replace))
 }
 
 fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
@@ -457,6 +487,7 @@ fn console_router(authenticator: Arc<RestAuthenticator>) -> Router<()> {
         .route("/console/{*page}", get(console::page))
         .route("/console/assets/{version}/{*name}", get(console::file))
         .route("/console/session", session)
+        .route("/console/session/key", post(sign_in::session_key))
         .route("/console/providers", get(provider_sign_in::list))
         .route(
             "/console/providers/{name}",

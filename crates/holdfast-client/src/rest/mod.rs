@@ -35,6 +35,7 @@ pub use admin_signature::admin_key_id;
 pub use answer::{AnswerField, RestAnswer};
 pub use events::EventReader;
 pub use problem::read_problem;
+pub use routes::batches::ZipDownload;
 pub use routes::versions::KeySelection;
 pub use version_stream::VersionStream;
 

@@ -14,7 +14,9 @@
 //! - A new field of a request needs `skip_serializing_if`, because older servers refuse unknown fields.
 
 pub mod access;
+pub mod audit;
 pub mod backups;
+pub mod batches;
 pub mod buckets;
 pub mod cluster;
 pub mod events;
@@ -27,6 +29,7 @@ pub mod ring;
 pub mod secrets;
 pub mod status;
 pub mod transfers;
+pub mod usage;
 pub mod versions;
 pub mod webhooks;
 #[cfg(feature = "openapi")]

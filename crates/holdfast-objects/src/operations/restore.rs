@@ -15,6 +15,7 @@ use holdfast_s3::error::ErrorCode::InvalidBucketState;
 use holdfast_s3::model::checksum::{Checksum, ChecksumType, UploadChecksum};
 use holdfast_s3::model::digests::DeclaredDigests;
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
+use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::objects::CopyChanges;
 use http::HeaderMap;
@@ -28,7 +29,7 @@ use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
 
 /// The request headers that would select a stored version's encryption. Policies evaluate a restore against them.
-fn encryption_request(stored: &[(String, String)]) -> HeaderMap {
+pub(super) fn encryption_request(stored: &[(String, String)]) -> HeaderMap {
     let lines = shown_encryption(stored).filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
     lines.collect()
 }
@@ -80,18 +81,30 @@ impl ObjectRef<'_> {
         let wanted = WantedAction::get(self.key).at(Some(version));
         let (source, tags) =
             SourceObject::open(self.backend, caller, &self.bucket.name, wanted, self.encryption, true).await?;
+        let request = encryption_request(&source.found.sibling.content.headers);
+        let put = WantedAction::put_with(self.key, &request);
+        self.copy_faithfully(caller, put, &source, tags.unwrap_or_default(), options)
+            .await
+    }
+
+    /// Copies a source of any size with its metadata, tags, checksum and encryption. `wanted` is the authorized put.
+    pub(super) async fn copy_faithfully(
+        self,
+        caller: &Caller,
+        wanted: WantedAction<'_>,
+        source: &SourceObject<'_>,
+        tags: Tags,
+        options: WriteOptions,
+    ) -> BackendResult<CommittedObject> {
         let old = &source.found.sibling.content.headers;
         let encryption = Attributes::new(old).encryption();
         let target = (self.at(None).by(caller)).with_encryption(encryption.as_ref().or(self.encryption));
         let mut headers = Vec::from_iter(old.iter().filter(|(name, _)| name == WEBSITE_REDIRECT).cloned());
-        let request = encryption_request(old);
-        let wanted = WantedAction::put_with(self.key, &request);
         target.add_acl(caller, wanted, &mut headers).await?;
-        let tags = tags.unwrap_or_default();
         target.inherit_tags(caller, wanted, &tags, &mut headers).await?;
         if let Some(parts) = source.found.parts()? {
             let headers = attributes::of_copy(headers, old)?;
-            return Box::pin(target.restore_parts(caller, &source, &parts, headers, options)).await;
+            return Box::pin(target.restore_parts(caller, source, &parts, headers, options)).await;
         }
         let unchanged = CopyChanges {
             headers,
@@ -99,7 +112,7 @@ impl ObjectRef<'_> {
             replaces_tags: false,
             algorithm: None,
         };
-        Box::pin(target.copy_sibling(&source, unchanged, options)).await
+        Box::pin(target.copy_sibling(source, unchanged, options)).await
     }
 
     /// Restores a multipart object part by part, because a single copy would change the ETag and is limited to 5 GiB.

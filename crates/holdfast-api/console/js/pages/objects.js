@@ -1,150 +1,206 @@
-// The objects of a bucket, in pages, with upload and deletion of several at once.
+// @ts-check
+// The files of a bucket: one folder, and the actions on it and on what is chosen in it. The parts are in `files/`.
 
-import { ask, at, get } from "../api.js";
-import { command, confirm, empty, h, put, table } from "../dom.js";
-import { bytes, counted, leaf, when } from "../format.js";
-import { say, sayProblem } from "../notice.js";
+import { get } from "../api.js";
+import { field, h, put } from "../dom.js";
+import { download } from "../files/download.js";
+import { FolderList } from "../files/folder.js";
+import { askForFolder, showForm, textInput } from "../files/forms.js";
+import { folderEntry, folderOf } from "../files/listing.js";
+import { askToMove, askToRename } from "../files/move.js";
+import { visible } from "../files/names.js";
+import { askToDelete, askToEmpty } from "../files/remove.js";
+import { ORDERS } from "../files/scan.js";
+import { Selection } from "../files/selection.js";
+import { keepingFocus } from "../files/views.js";
+import { counted } from "../format.js";
 import { go, paths } from "../router.js";
 import { chosenFiles, droppedFiles, upload } from "../upload.js";
-import { deletionEnding, folderLinks, hasVersions, versioningOf } from "../versions.js";
+import { button, folderLinks, hasVersions, pagePath, restPath, versioningOf } from "../versions.js";
 
-const PAGE = 100;
-/** Concurrent deletions. */
-const AT_ONCE = 6;
+/**
+ * @typedef {import("../files/folder.js").Address} Address
+ * @typedef {import("../files/forms.js").Place} Place
+ * @typedef {(files: { path: string, file: File }[]) => unknown} TakeFiles
+ */
 
-export async function show(main, { name, query, signal }) {
-  const prefix = query.get("prefix") || "";
-  const after = query.get("after") || "";
-  const chosen = new Set();
-  const list = h("div", { class: "sheet" });
-  const asked = h("div");
-  const versioning = versioningOf(name, signal);
-  const past = h("div", { class: "row" });
-  const access = h("a", { class: "button", href: paths.access(name), hidden: true }, "Access");
-  get(`/v1/buckets/${encodeURIComponent(name)}/policy`, {}, signal).then((told) => {
-    access.hidden = false;
-    access.after(...["Rules", "Versioning", "Web"].map((page) => h("a", { class: "button", href: `${paths.bucket(name)}/${page.toLowerCase()}` }, page)));
-    if (told.public) access.before(h("span", { class: "tag watch" }, "public"));
-  }).catch((problem) => { access.hidden = problem.status === 403; });
-  const remove = h("button", { type: "button", class: "danger", hidden: true, on: { click: () => confirmRemoval() } });
+const TYPING_PAUSE_MS = 250;
+/** Many small uploads end in quick succession. The list is reloaded at most this often. */
+const RELOAD_MS = 500;
 
-  const find = h("input", {
-    type: "search", class: "grow", "aria-label": "Keys that begin with", placeholder: "Keys that begin with…", value: prefix,
-    spellcheck: "false", autocapitalize: "none",
-  });
-  let timer;
-  find.addEventListener("input", () => {
-    clearTimeout(timer);
-    timer = setTimeout(() => {
-      go(paths.bucket(name, { prefix: find.value }), { replace: true, quiet: true });
-      load(find.value, "");
-    }, 200);
-  });
+/** A task may end after its page was left and opened again, so it tells whichever list is shown. */
+const changes = new EventTarget();
 
-  const filesInput = fileInput({}, (files) => add(files));
-  const folderInput = fileInput({ webkitdirectory: true }, (files) => add(files));
-  const add = (files) => upload(name, folder(find.value), files, () => !signal.aborted && load(find.value, ""));
+/** @type {(main: HTMLElement, route: import("../versions.js").Route) => Promise<void>} */
+export async function show(main, { name: bucket, query, signal }) {
+  const read = (/** @type {string} */ name) => query.get(name) ?? "";
+  /** @type {Address} */
+  const address = {
+    prefix: read("prefix"), search: read("search"), sort: ORDERS.has(read("sort")) ? read("sort") : "",
+    view: read("view") === "grid" ? "grid" : "", after: read("after"), page: read("page"),
+  };
+  /** @type {Place} */
+  const place = {
+    bucket, signal, folder: folderOf(address.prefix), asked: h("div", { class: "asked" }), versioning: versioningOf(bucket, signal),
+    changed: () => changes.dispatchEvent(new Event(bucket)),
+  };
+  const bar = h("div", { class: "row file-bar", role: "group", "aria-label": "Actions" });
+  const ofFolder = folderActions(place, address);
+  const selection = new Selection(() => keepingFocus(bar, () => {
+    put(bar, selection.chosen.size ? selectionActions(place, selection, list.hasOtherPages && isPlainFolder(address)) : ofFolder);
+    stickBelowSummary(bar);
+  }));
+  const list = new FolderList({ bucket, address, signal, selection, change, onRefusal: () => askForPrefix(place, address) });
+  const controls = viewControls(address, change, signal);
 
+  /** @param {Partial<Address>} changed */
+  function change(changed) {
+    const needsLoad = "search" in changed || "sort" in changed;
+    // Typing adds one step to the browser's history, and not one for each letter.
+    const replace = Boolean(address.search && changed.search);
+    Object.assign(address, needsLoad && { after: "", page: "" }, changed);
+    go(paths.bucket(bucket, address), { replace, quiet: true });
+    controls.update();
+    if (!needsLoad) return list.draw();
+    selection.clear();
+    list.load();
+  }
+
+  let reload = 0;
+  changes.addEventListener(bucket, () => {
+    reload ||= setTimeout(() => {
+      reload = 0;
+      if (!signal.aborted) list.load();
+    }, RELOAD_MS);
+  }, { signal });
+
+  /** @type {TakeFiles} */
+  const add = (files) => upload(bucket, place.folder, files, place.changed);
+  const [filesInput, folderInput] = [fileInput({}, add), fileInput({ webkitdirectory: true }, add)];
+  list.element.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => pressShortcut(bar, event));
   put(main,
-    h("div", { class: "head" }, crumbs(name, prefix), h("div", { class: "row push" }, remove,
-      access,
-      h("button", { type: "button", on: { click: () => folderInput.click() } }, "Upload folder"),
-      h("button", { type: "button", class: "main", on: { click: () => filesInput.click() } }, "Upload files"))),
-    filesInput, folderInput,
-    h("div", { class: "row filters" }, find, past), asked, list);
+    h("div", { class: "head" }, crumbs(bucket, address), settingsLinks(bucket, signal)), filesInput, folderInput,
+    h("div", { class: "row filters file-tools" }, controls.elements, h("div", { class: "row" },
+      button("New folder", () => askForFolder(place)),
+      button("Upload folder", () => folderInput.click()), button("Upload files", () => filesInput.click(), "main"))),
+    place.asked, h("div", { class: "sheet files" }, put(bar, ofFolder), list.element));
   acceptDrops(main, add, signal);
-
-  const choose = () => {
-    remove.hidden = chosen.size === 0;
-    remove.textContent = `Delete ${counted(chosen.size, "object")}`;
-  };
-
-  async function confirmRemoval() {
-    const keys = [...chosen];
-    const named = keys.slice(0, 5).join(", ") + (keys.length > 5 ? ` and ${keys.length - 5} more` : "");
-    put(asked, confirm({
-      question: `Delete ${counted(keys.length, "object")} of ${name}${deletionEnding(await versioning)}`, detail: named, word: keys.length,
-      button: `Delete ${counted(keys.length, "object")}`,
-      act: () => removeAll(name, keys),
-      done: () => load(find.value, ""),
-    }));
-  }
-
-  async function load(from, behind) {
-    const page = await get(`/v1/buckets/${encodeURIComponent(name)}/objects`,
-      { prefix: from, delimiter: "/", after: behind, limit: PAGE }, signal).catch((problem) => {
-      if (problem.status !== 403) throw problem;
-    });
-    chosen.clear();
-    choose();
-    main.querySelector(".crumbs").replaceWith(crumbs(name, from));
-    versioning.then((settings) => put(past, hasVersions(settings) && folderLinks(name, folder(from))));
-    if (!page) return void put(list, empty("This key may not list these objects. If it is limited to a prefix, type all of that above."));
-    put(list, page.objects.length || page.prefixes.length
-      ? rows(name, page, chosen, choose)
-      : nothing(name, from), pager(name, from, behind, page.next));
-  }
-  await load(prefix, after);
+  await list.load();
 }
 
-/** The folder that is shown. Uploads go there. */
-const folder = (prefix) => prefix.slice(0, prefix.lastIndexOf("/") + 1);
+/** @type {(address: Address) => boolean} */
+const isPlainFolder = ({ prefix, search }) => !search && prefix === folderOf(prefix);
 
-function crumbs(name, prefix) {
-  const parts = folder(prefix).split("/").filter(Boolean);
-  let path = "";
-  const links = parts.map((part) => {
-    path += `${part}/`;
-    return [" / ", h("a", { href: paths.bucket(name, { prefix: path }) }, part)];
+/** @type {(bucket: string, address: Address) => HTMLElement} */
+function crumbs(bucket, { prefix, sort, view }) {
+  const parts = prefix.split("/");
+  const start = parts.pop();
+  const link = (/** @type {string} */ title, /** @type {string} */ to) => [" / ", h("a", { href: paths.bucket(bucket, { prefix: to, sort, view }) }, title)];
+  return h("h1", { class: "crumbs" }, h("a", { href: "/console/buckets" }, "Buckets"), link(bucket, ""),
+    parts.map((part, index) => link(visible(part).trim() || "(no name)", `${parts.slice(0, index + 1).join("/")}/`)),
+    start && h("span", { class: "dim" }, ` / ${visible(start)}…`));
+}
+
+/**
+ * A key that may not read the bucket's policy gets no links to its settings.
+ * @type {(bucket: string, signal: AbortSignal) => HTMLElement}
+ */
+function settingsLinks(bucket, signal) {
+  const links = h("div", { class: "row push" });
+  const link = (/** @type {string} */ page) => h("a", { class: "button", href: pagePath(bucket, page.toLowerCase()) }, page);
+  get(restPath(bucket, "policy"), {}, signal).then(
+    (policy) => put(links, policy.public && h("span", { class: "tag watch" }, "public"), ["Access", "Rules", "Versioning", "Web"].map(link)),
+    (problem) => put(links, ![403, 404].includes(problem.status) && link("Access")));
+  return links;
+}
+
+/** @type {(address: Address, change: (changed: Partial<Address>) => void, signal: AbortSignal) => { elements: HTMLElement[], update: () => void }} */
+function viewControls(address, change, signal) {
+  let typing = 0;
+  const input = () => {
+    clearTimeout(typing);
+    typing = setTimeout(() => signal.aborted || change({ search: search.value.trim() }), TYPING_PAUSE_MS);
+  };
+  const search = h("input", {
+    type: "search", class: "grow", value: address.search, "aria-label": "Search names", spellcheck: "false", autocapitalize: "none",
+    placeholder: `Search this ${address.prefix ? "folder" : "bucket"} by any part of a name`, on: { input },
   });
-  return h("h1", { class: "crumbs" }, h("a", { href: "/console/buckets" }, "Buckets"), " / ",
-    h("a", { href: paths.bucket(name) }, name), links);
-}
-
-function rows(name, page, chosen, choose) {
-  const boxes = [];
-  const all = h("input", { type: "checkbox", "aria-label": "Choose all objects of this page", on: { change: () => {
-    for (const [box, key] of boxes) {
-      box.checked = all.checked;
-      if (all.checked) chosen.add(key);
-      else chosen.delete(key);
-    }
-    choose();
-  } } });
-  const box = (key) => {
-    const input = h("input", { type: "checkbox", "aria-label": `Choose ${key}`, on: { change: () => {
-      if (input.checked) chosen.add(key);
-      else chosen.delete(key);
-      all.checked = chosen.size === boxes.length;
-      all.indeterminate = chosen.size > 0 && !all.checked;
-      choose();
-    } } });
-    boxes.push([input, key]);
-    return input;
+  const order = h("select", { "aria-label": "Order", on: { change: () => change({ sort: order.value }) } },
+    [...ORDERS].map(([value, title]) => h("option", { value }, title)));
+  const [asList, asGrid] = [button("List", () => change({ view: "" })), button("Grid", () => change({ view: "grid" }))];
+  const update = () => {
+    order.value = address.sort;
+    asList.setAttribute("aria-pressed", String(!address.view));
+    asGrid.setAttribute("aria-pressed", String(Boolean(address.view)));
   };
-  const folders = page.prefixes.map((prefix) => [
-    h("a", { href: paths.bucket(name, { prefix }), class: "break" }, leaf(prefix)), h("span", { class: "dim" }, "folder"), "", "",
-  ]);
-  const objects = page.objects.map((one) => [
-    [h("a", { href: paths.object(name, one.key), class: "break" }, leaf(one.key) || one.key),
-      one.siblings > 1 && [" ", h("a", { class: "tag watch", href: paths.conflict(name, one.key) }, `${one.siblings} versions`)]],
-    bytes(one.size), when(one.modified), box(one.key),
-  ]);
-  return table(`Objects of ${name}`, [["Name"], ["Size", "num"], ["Modified", "optional"], [objects.length ? all : h("span", { class: "hide" }, "Choose"), "num"]], [...folders, ...objects]);
+  update();
+  return { elements: [search, order, h("div", { class: "group", role: "group", "aria-label": "View" }, asList, asGrid)], update };
 }
 
-function nothing(name, prefix) {
-  if (prefix) return empty(`No key of ${name} begins with “${prefix}”.`, h("a", { href: paths.bucket(name) }, "All of the bucket"));
-  return empty("Nothing is in this bucket yet. Drop files here, or:", command(`holdfast cp -r . hf://${name}`));
+/** @type {(place: Place, address: Address) => HTMLElement} */
+function folderActions(place, address) {
+  const { bucket, folder } = place;
+  const goTo = button("Go to…", () => askForPrefix(place, address));
+  place.versioning.then((settings) => hasVersions(settings) && goTo.after(...folderLinks(bucket, folder)));
+  return h("div", { class: "row grow quiet" },
+    button(`Download ${folder ? "folder" : "bucket"}`, () => download(place, [folderEntry(folder)])), goTo,
+    !address.prefix && button("Empty bucket…", () => askToEmpty(place), "danger push"));
 }
 
-function pager(name, prefix, after, next) {
-  if (!after && !next) return null;
-  return h("div", { class: "row pager" },
-    after && h("a", { class: "button", href: paths.bucket(name, { prefix }) }, "First page"),
-    next && h("a", { class: "button", href: paths.bucket(name, { prefix, after: next }) }, "Next page"));
+/**
+ * Jumps into a folder without listing those above it, or to the names that begin alike without a search.
+ * @type {(place: Place, address: Address) => void}
+ */
+function askForPrefix(place, { prefix, sort, view }) {
+  const input = textInput(prefix);
+  showForm(place, "Go to a folder, or to the start of a name", "Go",
+    () => go(paths.bucket(place.bucket, { prefix: input.value, sort, view })), field("Keys that begin with", input));
 }
 
+/** @type {(place: Place, selection: Selection, offersWholeFolder: boolean) => unknown[]} */
+function selectionActions(place, selection, offersWholeFolder) {
+  const { isWholeFolder } = selection;
+  const entries = isWholeFolder ? [folderEntry(place.folder)] : [...selection.chosen.values()];
+  const folders = entries.filter(({ isFolder }) => isFolder).length;
+  const objects = entries.length - folders;
+  const named = isWholeFolder ? "everything here" : [folders && counted(folders, "folder"), objects && counted(objects, "object")].filter(Boolean).join(" and ");
+  /** @type {(title: string, shortcut: string | null, click: () => unknown, kind?: string) => HTMLElement} */
+  const action = (title, shortcut, click, kind) => h("button", {
+    type: "button", class: kind, "data-focus": shortcut ?? title, "aria-keyshortcuts": shortcut, title: shortcut && `Key: ${shortcut}`, on: { click },
+  }, title);
+  return [
+    action("Download", "D", () => download(place, entries)),
+    entries.length === 1 && !isWholeFolder && action("Rename", "F2", () => askToRename(place, entries[0])),
+    action("Move", "M", () => askToMove(place, entries, isWholeFolder)),
+    action(`Delete ${named}`, "Delete", () => askToDelete(place, entries), "danger"),
+    offersWholeFolder && selection.all.checked && !isWholeFolder && action("Choose all pages", null, () => selection.chooseWholeFolder(), "plain"),
+    action("Choose none", "Escape", () => selection.clear(), "plain"),
+  ];
+}
+
+/**
+ * The actions come before the list, so without these keys the way to them would lead back through every row.
+ * @type {(bar: HTMLElement, event: KeyboardEvent) => void}
+ */
+function pressShortcut(bar, event) {
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  const action = [...bar.querySelectorAll("button")].find((one) => one.getAttribute("aria-keyshortcuts")?.toLowerCase() === event.key.toLowerCase());
+  if (!action) return;
+  event.preventDefault();
+  action.click();
+}
+
+/**
+ * The health summary sticks to the top of a wide window, and its height varies.
+ * @type {(bar: HTMLElement) => void}
+ */
+function stickBelowSummary(bar) {
+  const summary = document.querySelector(".sentence");
+  const height = summary && getComputedStyle(summary).position === "sticky" ? summary.clientHeight : 0;
+  bar.closest("main")?.style.setProperty("--summary-height", `${height}px`);
+}
+
+/** @type {(props: object, take: TakeFiles) => HTMLInputElement} */
 function fileInput(props, take) {
   const input = h("input", { type: "file", multiple: true, hidden: true, ...props, on: { change: () => {
     take(chosenFiles(input.files));
@@ -153,10 +209,11 @@ function fileInput(props, take) {
   return input;
 }
 
+/** @type {(main: HTMLElement, add: TakeFiles, signal: AbortSignal) => void} */
 function acceptDrops(main, add, signal) {
-  const isFiles = (event) => [...event.dataTransfer.types].includes("Files");
+  /** @type {(kind: "dragover" | "drop", act: (event: DragEvent) => unknown) => void} */
   const listen = (kind, act) => addEventListener(kind, (event) => {
-    if (!isFiles(event)) return;
+    if (!event.dataTransfer?.types.includes("Files")) return;
     event.preventDefault();
     act(event);
   }, { signal });
@@ -167,26 +224,4 @@ function acceptDrops(main, add, signal) {
     add(await droppedFiles(event.dataTransfer));
   });
   signal.addEventListener("abort", () => main.classList.remove("dropping"));
-}
-
-async function removeAll(name, keys) {
-  const failed = [];
-  const queue = [...keys];
-  const worker = async () => {
-    for (let key = queue.shift(); key !== undefined; key = queue.shift()) {
-      try {
-        await ask("DELETE", at(name, "objects", key));
-      } catch (problem) {
-        failed.push([key, problem]);
-      }
-    }
-  };
-  await Promise.all(Array.from({ length: AT_ONCE }, worker));
-  if (!failed.length) {
-    say(`${counted(keys.length, "object is", "objects are")} deleted.`);
-    return;
-  }
-  const [key, problem] = failed[0];
-  problem.message = `${failed.length} of ${keys.length} were not deleted, ${key} among them: ${problem.message}`;
-  sayProblem(problem);
 }

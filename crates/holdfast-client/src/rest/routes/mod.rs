@@ -2,7 +2,9 @@
 //! describes the routes.
 
 mod access;
+mod audit;
 mod backups;
+pub(super) mod batches;
 mod buckets;
 mod cluster;
 mod imports;
@@ -10,4 +12,5 @@ mod objects;
 mod remotes;
 mod replicas;
 mod replication;
+mod usage;
 pub(super) mod versions;
