@@ -10,7 +10,7 @@ pytest_plugins = ["fixtures.programs", "fixtures.cluster", "fixtures.stores", "f
 pytest.register_assert_rewrite("fixtures.comparison")
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
-collect_ignore = ["apps", "containers/test_compose.py", "containers/test_first_object.py"]
+collect_ignore = ["apps", "containers/test_chart_pods.py", "containers/test_compose.py", "containers/test_first_object.py"]
 
 
 def pytest_addoption(parser):
