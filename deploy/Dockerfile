@@ -1,7 +1,9 @@
 # One static binary in an empty image: no shell, no libraries, no users. `cargo xtask image` builds
-# it from a directory with the binary and an empty directory `data`.
+# it from a directory with the binary, its `licences`, the public authorities and an empty directory `data`.
 FROM scratch
 COPY holdfast /holdfast
+COPY licences /licences
+COPY ca-certificates.crt /etc/ssl/certs/
 # A new volume takes the owner of the directory on which it is mounted.
 COPY --chown=65532:65532 data /data
 COPY --chown=65532:65532 data /run/holdfast

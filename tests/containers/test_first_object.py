@@ -1,6 +1,7 @@
 """Each way to install Holdfast leads to a stored object, outside the checkout. Prints how long that took.
 
-Variables choose the ways: FROM_IMAGE=TAG, FROM_PACKAGE=FILE.deb, FROM_REPOSITORY=URL (for `cargo install --git`). The package is
+Variables choose the ways: FROM_IMAGE=TAG, FROM_PACKAGE=FILE.deb, FROM_REPOSITORY=URL (for `cargo install --git`),
+FROM_PROGRAM=FILE (one that is installed already), FROM_RELEASE=DIR (all that `cargo xtask release` has made). The package is
 unpacked into a directory, and the command of its unit runs without systemd, so the machine stays as it was.
 """
 
@@ -8,6 +9,7 @@ import os
 import re
 import socket
 import subprocess
+import tarfile
 import tempfile
 import time
 from contextlib import ExitStack
@@ -90,7 +92,41 @@ def by_cargo(stack: ExitStack, repository: str) -> None:
     store_object(start_program(stack, [str(program), "server"], root), way, began)
 
 
-WAYS = {"FROM_IMAGE": by_image, "FROM_PACKAGE": by_package, "FROM_REPOSITORY": by_cargo}
+def by_program(stack: ExitStack, program: str, way: str = "installed program") -> None:
+    began, root = time.monotonic(), stack.enter_context(tempfile.TemporaryDirectory())
+    store_object(start_program(stack, [os.path.abspath(program), "server"], root), way, began)
+
+
+def by_release(stack: ExitStack, directory: str) -> None:
+    release, root = Path(directory), Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    checked = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=release, stdout=subprocess.PIPE, text=True, check=True).stdout
+    assert set(re.findall(r"(.+): OK", checked)) == set(os.listdir(release)) - {"SHA256SUMS"}, checked
+    (archive,), (package,), (image,), (chart,), (dashboard,), (dependencies,) = (
+        release.glob(pattern) for pattern in ("*64.tar.gz", "holdfast_*.deb", "*-image.tar.gz", "*.tgz", "*.json", "*.tsv")
+    )
+    run("tar", "-xf", str(archive), "--strip-components=1", "-C", str(root))
+    by_program(stack, str(root / "holdfast"), "archive")
+    by_package(stack, str(package))
+    tag = run("docker", "load", "--quiet", "--input", str(image)).split()[-1]
+    by_image(stack, tag)
+
+    texts = (root / "licences/third-party.txt").read_text()
+    licences = {name: licence for name, _, licence, _ in (row.split("\t") for row in dependencies.read_text().splitlines()[1:])}
+    assert {"fjall", "aws-lc-sys", "libc6"} <= licences.keys() and not {"proptest", "syn", "cc"} & licences.keys()
+    without_text = [name for name, licence in licences.items() if licence != "0BSD" and not re.search(rf"^{name}( |$)", texts, re.M)]
+    assert without_text == ["Rust's standard library"] and (root / "licences/rust-library.html").exists(), without_text
+    assert "licences/third-party.txt" in run("dpkg-deb", "--contents", str(package))
+    run("docker", "cp", f"{start_container(stack, tag, {})}:/licences/third-party.txt", str(root / "of-image"))
+    assert (root / "of-image").read_text() == texts
+    with tarfile.open(chart) as files:
+        assert files.extractfile("holdfast/files/dashboard.json").read() == dashboard.read_bytes()
+        assert files.extractfile("holdfast/files/alerts.yaml").read() == (root / "deploy/alerts.yaml").read_bytes()
+    print(f"     ok      the checksums fit, and {len(licences)} dependencies come with their licences", flush=True)
+
+
+WAYS = {
+    "FROM_IMAGE": by_image, "FROM_PACKAGE": by_package, "FROM_REPOSITORY": by_cargo, "FROM_PROGRAM": by_program, "FROM_RELEASE": by_release,
+}
 assert WAYS.keys() & os.environ.keys(), __doc__
 for variable, install in WAYS.items():
     if variable in os.environ:

@@ -1,11 +1,13 @@
 //! `cargo xtask containers`: what is under `deploy/`, tried: the manifests against the schemas of
-//! what reads them, the Debian package, and five containers of one image, of which one is killed.
+//! what reads them, the files of a release, the chart's pods as containers, and five containers of
+//! one image, of which one is killed.
 //!
 //! The work is done in `tests/containers`, by Python. Where no container engine answers that part
 //! is skipped, loudly: a laptop without one must still be able to run the rest.
 
 use crate::build::{self, CHECKED};
 use crate::process::{self, command, option_value};
+use crate::release::{self, ReleaseTools};
 use crate::step::{Outcome, StepFailure};
 use crate::{deb, image, pytest, setup, skipped};
 use std::path::Path;
@@ -30,7 +32,8 @@ pub fn run(arguments: &[String]) -> Outcome {
         Some(path) => process::workspace_root().join(path),
         None => build::program("holdfast", option_value(arguments, "--profile").unwrap_or(CHECKED))?,
     };
-    pytest::run_with(&["tests/containers"], &[format!("--binary={}", binary.display())])?;
+    let with_binary = [format!("--binary={}", binary.display())];
+    pytest::run_with(&["tests/containers"], &with_binary)?;
     let first_object = scripts.join("test_first_object.py");
     if deb::has_tools() {
         let package = deb::assemble(&binary, &process::target_dir().join("deb-test"), "none")?;
@@ -47,6 +50,15 @@ pub fn run(arguments: &[String]) -> Outcome {
     };
     image::assemble(&binary, TAG)?;
     run_script(&first_object, &[("FROM_IMAGE", TAG)])?;
+    pytest::run_with(&["tests/containers/test_chart_pods.py"], &with_binary)?;
+    match ReleaseTools::find() {
+        Ok(tools) => {
+            let dir = process::target_dir().join("release-test");
+            release::assemble(&tools, &binary, TAG, &dir)?;
+            run_script(&first_object, &[("FROM_RELEASE", &dir.to_string_lossy())])?;
+        }
+        Err(missing) => skipped::note("the files of a release", &missing.to_string())?,
+    }
     let ports = option_value(arguments, "--ports").unwrap_or("310");
     run_script(
         &scripts.join("test_compose.py"),

@@ -3,9 +3,9 @@
 //! The program keeps the names of its functions. With the second package installed, a backtrace
 //! also has files and lines.
 
-use crate::build;
 use crate::process::{self, command, option_value};
 use crate::step::{Outcome, StepFailure};
+use crate::{build, notices};
 use std::path::{Path, PathBuf};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -45,10 +45,7 @@ const FILES: [(&str, &str, &str); 9] = [
 
 pub fn run(arguments: &[String]) -> Outcome {
     if !has_tools() {
-        return Err(StepFailure::new(
-            "`dpkg-shlibdeps` does not answer",
-            "apt-get install dpkg-dev",
-        ));
+        return Err(no_tools());
     }
     let binary = match option_value(arguments, "--binary") {
         Some(path) => process::workspace_root().join(path),
@@ -63,15 +60,27 @@ pub fn has_tools() -> bool {
     process::answers("dpkg-shlibdeps", &["--version"])
 }
 
+pub fn no_tools() -> StepFailure {
+    StepFailure::new("`dpkg-shlibdeps` does not answer", "apt-get install dpkg-dev")
+}
+
+pub fn architecture() -> Outcome<String> {
+    let line = process::output(command("dpkg").arg("--print-architecture"))?;
+    Ok(line.trim().to_owned())
+}
+
+pub fn file_name(package: &str, architecture: &str) -> String {
+    format!("{package}_{VERSION}_{architecture}.deb")
+}
+
 /// Builds both packages in `dir`, which is emptied first. Returns the one with the program.
 pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf> {
-    if dir.exists() {
-        std::fs::remove_dir_all(dir).map_err(StepFailure::because(format!("cannot empty {}", dir.display())))?;
-    }
+    process::empty_dir(dir)?;
     let root = dir.join("holdfast");
     for (from, to, mode) in FILES {
         process::output(command("install").args(["-D", "-m", mode, from]).arg(root.join(to)))?;
     }
+    notices::write(&root.join("usr/share/doc/holdfast/licences"))?;
     // The pages link to each other, so the package holds the whole manual.
     let manual = root.join("usr/share/doc/holdfast/manual");
     process::output(command("cp").args(["-r", "docs"]).arg(manual))?;
@@ -89,11 +98,11 @@ pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf
     process::write_file(&dir.join("debian/control"), "")?;
     let libraries = process::output(command("dpkg-shlibdeps").current_dir(dir).arg("-O").arg(&program))?;
     // procps has the `kill` with which the unit reloads.
-    let mut depends = vec!["procps", "systemd | systemd-standalone-sysusers"];
+    let mut depends = vec!["ca-certificates", "procps", "systemd | systemd-standalone-sysusers"];
     depends.extend(libraries.trim().strip_prefix("shlibs:Depends="));
-    let architecture = process::output(command("dpkg").arg("--print-architecture"))?;
+    let architecture = architecture()?;
     let pack = |name: &str, depends: &str, description: &str| {
-        let (root, architecture) = (dir.join(name), architecture.trim());
+        let root = dir.join(name);
         let control = format!(
             "Package: {name}\nVersion: {VERSION}\nArchitecture: {architecture}\nSection: net\nPriority: optional\n\
              Maintainer: Holdfast maintainers <holdfast@example.org>\nDepends: {depends}\nDescription: {description}\n"
@@ -101,7 +110,7 @@ pub fn assemble(binary: &Path, dir: &Path, compression: &str) -> Outcome<PathBuf
         process::write_file(&root.join("DEBIAN/control"), &control)?;
         // The modes must not depend on the umask of this build.
         process::output(command("chmod").args(["-R", "u=rwX,go=rX"]).arg(&root))?;
-        let package = dir.join(format!("{name}_{VERSION}_{architecture}.deb"));
+        let package = dir.join(file_name(name, &architecture));
         let flags = ["--root-owner-group", "-Z", compression, "--build"];
         process::output(command("dpkg-deb").args(flags).arg(root).arg(&package)).map(|_| package)
     };

@@ -1,4 +1,5 @@
-//! `cargo xtask image`: the static binary, and the container image that holds it and nothing else.
+//! `cargo xtask image`: the static binary, and the container image that holds it, its licences, and the
+//! certificates of the public authorities.
 //!
 //! The binary is linked against glibc statically (`+crt-static`): it runs in an empty image, and
 //! still resolves the names that a container engine serves. `--target` must be named, or the flag
@@ -6,17 +7,18 @@
 
 use crate::process::{self, cargo, command, option_value};
 use crate::step::{Outcome, StepFailure};
-use crate::{build, deb};
+use crate::{build, deb, notices};
 use std::path::{Path, PathBuf};
 
-const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// What is shipped.
-const PROFILE: &str = "dist";
+pub const PROFILE: &str = "dist";
 /// What `deploy/compose.yaml` asks for.
 const TAG: &str = "holdfast:latest";
 /// The line of the recipe after which libraries come, if the binary wants any.
 const TAKES_BINARY: &str = "COPY holdfast /holdfast\n";
 const LIBRARIES: &str = "libraries";
+/// Debian's copy of Mozilla's list. The machine's own bundle may also hold private authorities, which must not be shipped.
+pub const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
 
 pub fn run(arguments: &[String]) -> Outcome {
     if !has_engine() {
@@ -45,8 +47,9 @@ pub fn no_engine() -> StepFailure {
     )
 }
 
-/// Builds the static binary.
+/// Builds the static binary for this machine's architecture.
 pub fn build(profile: &str) -> Outcome<PathBuf> {
+    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     process::run(
         cargo()
             .args([
@@ -55,13 +58,13 @@ pub fn build(profile: &str) -> Outcome<PathBuf> {
                 "-p",
                 "holdfast",
                 "--target",
-                TARGET,
+                &target,
                 "--profile",
                 profile,
             ])
             .env("RUSTFLAGS", "-C target-feature=+crt-static"),
     )?;
-    let built = process::target_dir().join(TARGET).join(build::directory(profile));
+    let built = process::target_dir().join(target).join(build::directory(profile));
     Ok(built.join("holdfast"))
 }
 
@@ -69,11 +72,7 @@ pub fn build(profile: &str) -> Outcome<PathBuf> {
 /// shipped is static; what tests and other builds have at hand is not, and would not start in an
 /// empty image.
 fn add_libraries(binary: &Path, to: &Path) -> Outcome<bool> {
-    // It fails for what is linked against nothing.
-    let Ok(told) = process::output(command("ldd").arg(binary)) else {
-        return Ok(false);
-    };
-    let libraries = libraries(&told);
+    let libraries = libraries_of(binary);
     for library in &libraries {
         let copy = to.join(library.trim_start_matches('/'));
         if let Some(dir) = copy.parent() {
@@ -84,22 +83,48 @@ fn add_libraries(binary: &Path, to: &Path) -> Outcome<bool> {
     Ok(!libraries.is_empty())
 }
 
+/// The shared libraries that a binary needs. A static one needs none.
+pub fn libraries_of(binary: &Path) -> Vec<String> {
+    // It fails for what is linked against nothing.
+    let told = process::output(command("ldd").arg(binary)).unwrap_or_default();
+    libraries(&told).into_iter().map(str::to_owned).collect()
+}
+
 /// The files that `ldd` names.
 fn libraries(told: &str) -> Vec<&str> {
     told.split_whitespace().filter(|word| word.starts_with('/')).collect()
+}
+
+/// Without these, no webhook, identity provider, remote or archive could be reached over HTTPS.
+fn add_authorities(dir: &Path) -> Outcome {
+    let bundle = dir.join("ca-certificates.crt");
+    if !Path::new(PUBLIC_AUTHORITIES).exists() {
+        println!("   {PUBLIC_AUTHORITIES} is missing, so the image trusts no authority until you mount a bundle.");
+        return process::write_file(&bundle, "");
+    }
+    // Unlike `cat`, `awk` ends each file's last line.
+    let certificates = process::output(
+        command("sh")
+            .args(["-c", "awk 1 *.crt"])
+            .current_dir(PUBLIC_AUTHORITIES),
+    )?;
+    let licence = dir.join("licences/ca-certificates.txt");
+    process::output(
+        command("cp")
+            .arg("/usr/share/doc/ca-certificates/copyright")
+            .arg(licence),
+    )?;
+    process::write_file(&bundle, &certificates)
 }
 
 /// Builds an image of a binary. The directory that the engine is given holds what goes into it and
 /// no more.
 pub fn assemble(binary: &Path, tag: &str) -> Outcome {
     let dir = process::target_dir().join("image");
-    if dir.exists() {
-        std::fs::remove_dir_all(&dir).map_err(StepFailure::because(format!("cannot empty {}", dir.display())))?;
-    }
-    let make = |path: &Path| {
-        std::fs::create_dir_all(path).map_err(StepFailure::because(format!("cannot make {}", path.display())))
-    };
-    make(&dir.join("data"))?;
+    process::empty_dir(&dir)?;
+    process::empty_dir(&dir.join("data"))?;
+    notices::write(&dir.join("licences"))?;
+    add_authorities(&dir)?;
     let debug_data = process::target_dir()
         .join("image-debug")
         .join(tag.replace([':', '/'], "-"));

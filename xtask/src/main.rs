@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `pytest`, `clients`,
-//! `console`, `apps`, `faults`, `upgrade`, `containers`, `image`, `bench`, `setup`.
+//! `console`, `apps`, `faults`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It depends
@@ -20,6 +20,8 @@ mod build;
 mod cluster;
 mod deb;
 mod image;
+mod notices;
+mod release;
 mod setup;
 
 // Layer: one command for each kind of check.
@@ -60,8 +62,9 @@ usage: cargo xtask COMMAND
   image [--profile dist|release|dev] [--tag NAME] [--binary FILE]
                                             the static binary, and a container image of it; needs docker
   deb [--binary FILE]                       the Debian packages, in target/deb; needs dpkg-dev
+  release [--binary FILE]                   all files of a release, in target/release-files; needs docker and dpkg-dev
   containers [--binary FILE] [--profile NAME] [--ports NNN]
-                                            deploy/: the manifests, and five containers; the latter needs docker with compose
+                                            deploy/: manifests, chart, packages and containers; the latter need docker with compose
   bench [--endpoint URL]... [--json FILE] [--quick] [--binary FILE] [--bench FILE]
                                             the load generator and the tables of bench/README.md
   bench --scale | --only NAME... [--minio FILE] [--baseline FILE]
@@ -88,6 +91,7 @@ fn main() -> ExitCode {
         "faults" => faults::run(rest),
         "image" => image::run(rest),
         "deb" => deb::run(rest),
+        "release" => release::run(rest),
         "containers" => containers::run(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => {

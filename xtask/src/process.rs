@@ -161,6 +161,14 @@ pub fn write_file(path: &Path, text: &str) -> Outcome {
         .map_err(StepFailure::because(format!("cannot write {}", path.display())))
 }
 
+/// Makes a directory, and removes what it held.
+pub fn empty_dir(dir: &Path) -> Outcome {
+    if dir.exists() {
+        std::fs::remove_dir_all(dir).map_err(StepFailure::because(format!("cannot empty {}", dir.display())))?;
+    }
+    std::fs::create_dir_all(dir).map_err(StepFailure::because(format!("cannot make {}", dir.display())))
+}
+
 fn describe(command: &Command) -> String {
     let program = Path::new(command.get_program());
     // Cargo names itself by its whole path; the reader wants to see `cargo`.

@@ -191,6 +191,16 @@ fn minio() {
     }
 }
 
+/// The machine's Helm, or else conda-forge's. `ci` needs none, so [`run`] does not install it.
+pub fn helm() -> Outcome<PathBuf> {
+    if answers("helm", &["version"]) {
+        return Ok("helm".into());
+    }
+    let package = include_str!("../../tests/fixtures/helm-package.txt").trim();
+    from_conda_forge(package, "bin/helm")
+        .map_err(|_| StepFailure::new("Helm is missing", "install helm, or micromamba, which then fetches it"))
+}
+
 /// Installs packages, separated by spaces, below `target/`, and returns a path within them.
 pub fn from_conda_forge(packages: &str, path: &str) -> Outcome<PathBuf> {
     let prefix = process::target_dir()

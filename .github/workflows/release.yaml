@@ -1,0 +1,70 @@
+# Makes the files of a release on both architectures. For a tag, it attaches them to a draft, which a person publishes.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag names this version
+        if: github.ref_type == 'tag'
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - uses: azure/setup-helm@v4
+      - name: Install the Rust that Cargo.toml names
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal
+          rustup default "$version"
+      - run: cargo xtask release
+      - name: Store an object with the archive, the package and the image
+        env:
+          FROM_RELEASE: target/release-files
+        run: |
+          python3 -m venv target/venv
+          target/venv/bin/pip install --constraint tests/clients/requirements.txt boto3
+          target/venv/bin/python tests/containers/test_first_object.py
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: target/release-files
+          if-no-files-found: error
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+      # Both builds have the chart and the dashboard. Those of amd64 are taken.
+      - name: Merge the two builds
+        run: |
+          mkdir files
+          for architecture in arm64 amd64; do
+            (cd "$architecture" && sha256sum --check SHA256SUMS)
+            cp "$architecture"/holdfast* files
+          done
+          cd files
+          sha256sum holdfast* > SHA256SUMS
+      - name: Create the draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" files/* --draft --verify-tag --title "Holdfast ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md."
