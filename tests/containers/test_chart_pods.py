@@ -81,7 +81,7 @@ def test_the_values_of_the_manual_give_a_cluster_that_grows_and_survives_its_fou
     pods.apply(render(work, values | {"replicas": 4, "found": False}))
     pods.remove_with_volume("holdfast-0")
     pods.start_node(0, "zone-0")
-    until(lambda: "holdfast-0-2" in pods.members("holdfast-1"))
+    until(lambda: pods.members("holdfast-1").get("holdfast-0-2", {}).get("state") == "up")
     pods.exec("holdfast-1", "cluster", "replace", "holdfast-0", "holdfast-0-2", "--yes")
     assert pods.exec("holdfast-0", "cat", "hf://photos/cat").stdout == "kelp"
 
