@@ -12,6 +12,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from fixtures import contents
+from fixtures.cluster import until
 
 pytestmark = pytest.mark.cluster(nodes=1)
 
@@ -187,3 +188,18 @@ def test_a_zip_that_is_cut_off_is_no_zip(s3, rest):
         for piece in answer.iter_content(4096):
             got.write(piece)
     assert got.tell() > 2 * MIB and not zipfile.is_zipfile(got)
+
+
+@pytest.mark.soak
+def test_the_audit_log_has_each_key_of_a_zip_a_move_and_a_deletion(s3, rest):
+    def recorded():
+        records = rest("GET", "audit/records", params={"bucket": "files"}).json()["records"]
+        return {(record["operation"], record.get("key"), record["status"]) for record in records}
+
+    put(s3, {"a": b"a"})
+    assert rest("PUT", "audit", json={}).ok
+    rest.zip()
+    rest.move({"a": "b", "gone": "c"})
+    rest("POST", "buckets/files/delete", json={"objects": [{"key": "b"}]})
+    keys = {("GetObject", "a", 200), ("PutObject", "b", 200), ("DeleteObject", "a", 200), ("DeleteObject", "b", 200)}
+    until(lambda: recorded() >= keys | {("MoveObject", "gone", 404)})

@@ -123,7 +123,7 @@ function viewControls(address, change, signal) {
   };
   const search = h("input", {
     type: "search", class: "grow", value: address.search, "aria-label": "Search names", spellcheck: "false", autocapitalize: "none",
-    placeholder: `Search this ${address.prefix ? "folder" : "bucket"} by any part of a name`, on: { input },
+    placeholder: "Search by any part of a name", on: { input },
   });
   const order = h("select", { "aria-label": "Order", on: { change: () => change({ sort: order.value }) } },
     [...ORDERS].map(([value, title]) => h("option", { value }, title)));

@@ -138,6 +138,10 @@ async fn move_each(backend: &Backend, caller: &Caller, bucket: &str, batch: &Mov
             replaces: batch.replace,
         };
         let moved = backend.move_object(caller, wanted).await;
+        // The copy and the deletion record themselves once they have happened.
+        if let Err(MoveError::NotCopied(error) | MoveError::NotDeleted(error)) = &moved {
+            (backend.audit_key(caller, "MoveObject", (bucket, wanted.key), Some(error))).await;
+        }
         moved.map_err(|error| move_problem(error, wanted.to_key))
     };
     let moves = stream::iter(0..batch.objects.len()).map(move_one);

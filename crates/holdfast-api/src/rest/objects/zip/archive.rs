@@ -19,6 +19,7 @@ use holdfast_node::escape::escape_control;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::error::BackendResult;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use http::StatusCode;
 use http_body_util::BodyExt;
@@ -52,16 +53,16 @@ pub(super) struct ZipSource {
 }
 
 impl ZipSource {
-    async fn open(&self, caller: &Caller, path: &str) -> ApiResult<(Arc<Bucket>, FoundObject)> {
-        let key = [&self.folder, path].concat();
-        let opened = self
-            .app
-            .backend
-            .open_object(caller, &self.bucket, WantedAction::get(&key));
-        let opened = opened.await?;
+    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(Arc<Bucket>, FoundObject)> {
+        let wanted = WantedAction::get(&key);
+        let opened = self.app.backend.open_object(caller, &self.bucket, wanted).await?;
         let object = opened.object().by(caller);
         let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
         Ok((opened.bucket, found))
+    }
+
+    fn key_of(&self, path: &str) -> String {
+        [&self.folder, path].concat()
     }
 }
 
@@ -146,18 +147,20 @@ impl<'a> ZipArchive<'a> {
             let caller = verifier.redeem(&ticket, LONG_REQUESTS, source.caller.source.clone());
             let caller = caller.await?.ok_or_else(revocation)?;
             let (ahead, start) = (&paths[..paths.len().min(RECORDS_AHEAD)], self.position());
-            let opened = join_all(ahead.iter().map(|path| source.open(&caller, path))).await;
+            let opened = join_all(ahead.iter().map(|path| source.open(&caller, source.key_of(path)))).await;
             for (path, opened) in ahead.iter().zip(opened) {
                 paths = &paths[1..];
+                let (backend, key) = (&source.app.backend, source.key_of(path));
+                let error = opened.as_ref().err();
+                (backend.audit_key(&caller, "GetObject", (&source.bucket, &key), error)).await;
                 match opened {
                     Ok((bucket, found)) => {
                         if let Some(name) = names.name(path, found.sibling.content.size) {
-                            let key = [source.folder.as_str(), path].concat();
-                            let object = source.app.backend.object(&bucket, &key).by(&caller);
+                            let object = backend.object(&bucket, &key).by(&caller);
                             self.write_object(name, object, &found).await?;
                         }
                     }
-                    Err(problem) => self.left_out.add(path, problem)?,
+                    Err(error) => self.left_out.add(path, error.into())?,
                 }
                 if self.position() - start > AHEAD_BYTES_MAX {
                     break;
