@@ -61,7 +61,8 @@ def test_a_user_reaches_only_its_own_keys_and_gains_no_right(site):
     sts = boto3.client("sts", "us-east-1", endpoint_url=site.cluster.s3_endpoints[0], aws_access_key_id=own["access_key_id"],
                        aws_secret_access_key=own["secret_access_key"])
     issued = sts.get_session_token()["Credentials"]
-    temporary = {"access_key_id": issued["AccessKeyId"], "secret_access_key": issued["SecretAccessKey"], "session_token": issued["SessionToken"]}
+    temporary = {"access_key_id": issued["AccessKeyId"], "secret_access_key": issued["SecretAccessKey"]}
+    temporary["session_token"] = issued["SessionToken"]
     bounded, without_user = new_key(site, user="ada", boundary=EVERYTHING), new_key(site)
     for send in (child, client_of(site, temporary), bounded[1], without_user[1]):
         assert send("GET", "buckets").ok
@@ -81,12 +82,14 @@ def test_the_operator_bounds_and_forbids_own_keys(site):
 
     site.holdfast("user", "set", "ada", "--max-keys", "0")
     assert site.result("user", "set", "ada", "--quota", "1GB")["keys_max"] == 0
-    assert [ada(*request).status_code for request in (("GET", "keys"), ("POST", "keys"), ("DELETE", f"keys/{second['access_key_id']}"))] == [200, 403, 403]
+    answers = [ada("GET", "keys"), ada("POST", "keys"), ada("DELETE", f"keys/{second['access_key_id']}")]
+    assert [answer.status_code for answer in answers] == [200, 403, 403]
 
     # A new key would escape a statement that names the old one.
     site.holdfast("user", "set", "ada", "--max-keys", "default")
     site.rest("PUT", "/v1/buckets/shared")
-    denial = {"Effect": "Deny", "Principal": {"AWS": f"arn:aws:iam:::user/{own['access_key_id']}"}, "Action": "s3:*", "Resource": "arn:aws:s3:::shared/*"}
+    principal = {"AWS": f"arn:aws:iam:::user/{own['access_key_id']}"}
+    denial = {"Effect": "Deny", "Principal": principal, "Action": "s3:*", "Resource": "arn:aws:s3:::shared/*"}
     site.rest("PUT", "/v1/buckets/shared/policy", {"policy": json.dumps({"Statement": [denial]})})
     assert "denies something to this key" in ada("POST", "keys").json()["message"]
     assert client_of(site, second)("POST", "keys").status_code == 201

@@ -14,6 +14,7 @@ const OWN_RECORDS = {
   _beside: "the tags or the ACL of an object",
   _imports: "the progress of an import",
   _replication: "a write that waits for replication",
+  _audit: "a part of the audit log",
   _usage: "the history of the overview",
 };
 

@@ -2,7 +2,7 @@
 // Limits as people write them, and their use. A quota that was set as 2 TB is shown as 2 TB, and not as 1.8 TiB.
 
 import { h, meter } from "./dom.js";
-import { bytes, count } from "./format.js";
+import { bytes, count, counted } from "./format.js";
 
 /**
  * The units of the command line, largest first.
@@ -40,6 +40,8 @@ const gauge = (used, limit, text) => h("div", { class: used >= limit ? "gauge fu
 export const sizeUse = (used, limit) =>
   (used === null ? "cannot be counted now" : typeof limit === "number" ? gauge(used, limit, `${bytes(used)} of ${limitSize(limit)}`) : bytes(used));
 
-/** @type {(used: number | null, limit?: number | null, unit?: string) => HTMLElement | string} */
-export const countUse = (used, limit, unit = "") =>
-  (used === null ? "cannot be counted now" : typeof limit === "number" ? gauge(used, limit, `${count(used)} of ${count(limit)}${unit}`) : `${count(used)}${unit}`);
+/** @type {(used: number | null, limit?: number | null, noun?: string) => HTMLElement | string} */
+export const countUse = (used, limit, noun) => {
+  const amount = noun ? (/** @type {number} */ number) => counted(number, noun) : count;
+  return used === null ? "cannot be counted now" : typeof limit === "number" ? gauge(used, limit, `${count(used)} of ${amount(limit)}`) : amount(used);
+};

@@ -17,8 +17,9 @@ use super::keys::{create_key, edit_key};
 use crate::access::Caller;
 use crate::access::authentication::revocation;
 use crate::backend::Backend;
-use crate::error::{RequestError, RequestResult};
-use crate::quotas::users::user_quota;
+use crate::buckets::versioning::require_versions_level;
+use crate::error::{BackendResult, RequestError, RequestResult};
+use crate::quotas::users::{UserQuota, change_user_quota, user_quota};
 
 /// The row of a deleted key stays in the registry for ever. A user may leave this many for each key that it may have.
 const DELETED_PER_KEY_MAX: u64 = 50;
@@ -150,6 +151,13 @@ impl<'a> KeyOwner<'a> {
         }
         Ok(())
     }
+}
+
+/// Replaces a user's limit of keys. The caller must have checked that the client is an operator.
+pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> BackendResult<()> {
+    // An older member would drop the limit when it changes the quota.
+    require_versions_level(backend)?;
+    change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
 
 fn require_room(user: &str, stored: &[AccessKey], keys_max: u64) -> RequestResult<()> {

@@ -21,7 +21,6 @@ use super::usage::usage_of;
 use crate::access::Caller;
 use crate::backend::Backend;
 use crate::backend::usage_meters::StoredUsage;
-use crate::buckets::versioning::require_versions_level;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::page_of_keys;
 
@@ -111,7 +110,7 @@ pub(crate) async fn user_quota(backend: &Backend, user: &str) -> BackendResult<U
     UserQuota::parse(stored.as_ref())
 }
 
-async fn change_user_quota(
+pub(crate) async fn change_user_quota(
     backend: &Backend,
     user: &str,
     change: impl Fn(UserQuota) -> UserQuota + Sync,
@@ -139,13 +138,6 @@ pub async fn set_user_quota(backend: &Backend, user: &str, new: UserQuota) -> Ba
         ..new
     };
     change_user_quota(backend, user, change).await
-}
-
-/// Replaces the user's limit of keys. The caller must have checked that the client is an operator.
-pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> BackendResult<()> {
-    // An older member would drop the limit when it changes the quota.
-    require_versions_level(backend)?;
-    change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
 
 /// A node holds all buckets in memory. A gateway has to read them.

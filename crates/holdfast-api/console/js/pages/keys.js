@@ -38,7 +38,7 @@ export async function show(main, { session, signal }) {
   async function load() {
     try {
       const { keys } = await get("/v1/keys", {}, signal);
-      put(list, table("Access keys", [["Key", "break"], isOperator && ["User", "break"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean), keys.map(row)));
+      put(list, table("Access keys", [["Key", "break name"], isOperator && ["User", "optional"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean), keys.map(row)));
     } catch (problem) {
       if (problem.name !== "AbortError") put(list, problemSheet(problem, load));
     }

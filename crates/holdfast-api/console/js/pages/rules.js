@@ -69,7 +69,7 @@ function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, remov
 function quota({ configuration: now = {} }, name, form, isOperator) {
   const [limit, objects, used] = [size("Size", now.Bytes), whole("Objects", { value: now.Objects, placeholder: "no limit" }), h("div", { class: "stack" })];
   const line = (use) => (typeof use === "string" ? h("p", {}, `${use}, without a limit`) : use);
-  get(`/v1/buckets/${encodeURIComponent(name)}`).then((told) => put(used, line(sizeUse(told.bytes + told.open_upload_bytes, now.Bytes)), line(countUse(told.objects, now.Objects, " objects")),
+  get(`/v1/buckets/${encodeURIComponent(name)}`).then((told) => put(used, line(sizeUse(told.bytes + told.open_upload_bytes, now.Bytes)), line(countUse(told.objects, now.Objects, "object")),
     told.open_uploads > 0 && h("p", {}, `That includes ${bytes(told.open_upload_bytes)} in ${counted(told.open_uploads, "open upload")}.`),
     told.user && h("p", { class: "dim" }, `The bucket also counts against the quota of the user ${told.user}, if there is one.`)),
     (problem) => put(used, problemSheet(problem)));
@@ -105,7 +105,7 @@ function events({ configuration: now = {}, backlog = [] }, name, form, remove, w
     const keys = rule.Filter?.Key?.FilterRules?.filter((one) => one.Value).map((one) => `${one.Name} ${one.Value}`).join(", ") || "all";
     return [webhook, kinds, keys, remove(`for ${webhook} (${kinds}; ${keys})`, others(rule))];
   };
-  const listed = rules.length ? [backlog.map(lateEvents), table("Events", [["Webhook", "break"], ["When an object is", "break"], ["Keys", "break"], actionsColumn()], rules.map(row))]
+  const listed = rules.length ? [backlog.map(lateEvents), table("Event rules", [["Webhook", "break"], ["When an object is", "break"], ["Keys", "break"], actionsColumn()], rules.map(row))]
     : h("p", {}, "No webhook is told when objects change.");
   if (webhooks?.length === 0) return [listed, h("p", {}, h("a", { href: "/console/webhooks" }, "Add a webhook"), " to send events.")];
   const webhook = webhooks ? choice("Webhook", webhooks.map((one) => [one])) : text("Webhook", { required: true, hint: "The operator knows its name" });
