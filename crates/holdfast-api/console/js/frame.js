@@ -24,7 +24,7 @@ const PAGES = [
 ];
 
 /** The navigation entry of pages that have none of their own. */
-const OF_PAGE = { access: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
+const OF_PAGE = { access: "buckets", rules: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
 const words = h("p", {});
