@@ -1,0 +1,2105 @@
+# Generated from the OpenAPI document by clients/python/generate.py. Do not edit.
+"""The JSON of requests and answers. A newer server may add fields and words, and an older one may lack fields."""
+
+from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
+
+
+class AuditRecord(TypedDict):
+    """Who did what, to which key, and when"""
+    address: NotRequired[str | None]
+    bucket: NotRequired[str | None]
+    bucket_id: NotRequired[str | None]
+    bytes_in: NotRequired[int | None]
+    bytes_out: NotRequired[int | None]
+    claimed_key: NotRequired[str | None]
+    copy_source: NotRequired[str | None]
+    detail: NotRequired[str | None]
+    error: NotRequired[str | None]
+    front_end: str
+    key: NotRequired[str | None]
+    node: NotRequired[str | None]
+    operation: str
+    principal: NotRequired[str | None]
+    request_id: NotRequired[str | None]
+    roles: NotRequired[list[str] | None]
+    session: NotRequired[str | None]
+    size: NotRequired[int | None]
+    status: int
+    subject: NotRequired[str | None]
+    time: str
+    user: NotRequired[str | None]
+    version: NotRequired[str | None]
+
+
+Success: TypeAlias = Literal["success"]
+
+
+class AuditPage(TypedDict):
+    """A page of audit records"""
+    enabled: bool
+    has_gaps: bool
+    next: NotRequired[str | None]
+    records: list[AuditRecord]
+    status: Success
+
+
+class AuditOptions(TypedDict):
+    """What the audit log records, and where it goes. Without a target, only the cluster keeps it"""
+    bucket: NotRequired[str | None]
+    keep_days: NotRequired[int | None]
+    prefix: NotRequired[str | None]
+    reads: NotRequired[bool | None]
+    webhook: NotRequired[str | None]
+
+
+class AuditStatus(TypedDict):
+    """The state of the audit log"""
+    enabled: bool
+    options: AuditOptions
+    problems: list[str]
+    since: NotRequired[str | None]
+    status: Success
+    waiting_since: NotRequired[str | None]
+
+
+class BackupBucket(TypedDict):
+    """A bucket as a backup finds it"""
+    bytes: int
+    definition: dict[str, Any]
+    gap: NotRequired[str | None]
+    name: str
+    versions: int
+
+
+class BackupSettings(TypedDict):
+    """All that a backup keeps besides objects. It has secrets"""
+    access: dict[str, Any]
+    buckets: list[BackupBucket]
+    cluster_id: str
+    gaps: NotRequired[list[str]]
+    now_ms: int
+    status: Success
+
+
+class BackupReport(TypedDict):
+    """A backup that has ended, as its maker reports it"""
+    age_s_max: NotRequired[int | None]
+    archive: str
+    began_ms: int
+    bytes: int
+    is_whole: bool
+    versions: int
+
+
+class BackupStatus(TypedDict):
+    """What the cluster knows of its backups"""
+    last: NotRequired[BackupReport | None]
+    last_whole: NotRequired[BackupReport | None]
+    status: Success
+
+
+class Problem(TypedDict):
+    """What happened, what to do about it, and whether state changed"""
+    down: NotRequired[list[str]]
+    error: str
+    message: str
+    state_changed: NotRequired[bool | None]
+    status: Literal["failure"]
+    what_to_do: str
+
+
+class BatchFailure(TypedDict):
+    """An object of a batch that failed"""
+    index: int
+    key: str
+    problem: Problem
+
+
+class BatchOutcome(TypedDict):
+    """What became of the objects of a batch"""
+    bucket: str
+    done: int
+    failures: list[BatchFailure]
+    status: Success
+
+
+class UploadBegun(TypedDict):
+    """A new upload"""
+    bucket: str
+    key: str
+    part_bytes_min: int
+    parts_max: int
+    status: Success
+    upload: str
+
+
+class Life(TypedDict):
+    """Highest tick known of one incarnation of a disk"""
+    actor: str
+    life: str
+    tick: str
+
+
+class Node(TypedDict):
+    """A member of the cluster"""
+    id: str
+    name: str
+
+
+class Clock(TypedDict):
+    """The version vector that a replica has for a key"""
+    clock: list[Life]
+    node: Node
+
+
+Hinted = TypedDict("Hinted", {"at": Node, "for": Node})
+
+
+class Written(TypedDict):
+    """Everything known about a write"""
+    bucket: str
+    clocks: list[Clock]
+    context: str
+    dot: str
+    down: list[Node]
+    etag: str
+    hinted: list[Hinted]
+    key: str
+    modified: str
+    node: Node
+    pending: list[Node]
+    preference_list: list[Node]
+    replicas_written: list[Node]
+    siblings: int
+    status: Success
+    version_id: NotRequired[str]
+
+
+BegunOrWritten: TypeAlias = Union[UploadBegun, Written]
+
+
+class EventBacklog(TypedDict):
+    """The events of one bucket that are late for one webhook"""
+    bucket: str
+    full: bool
+    waiting: int
+    waiting_since: str
+    webhook: str
+
+
+class BucketConfiguration(TypedDict):
+    """One configuration of a bucket"""
+    backlog: NotRequired[list[EventBacklog]]
+    configuration: NotRequired[dict[str, Any]]
+    public: bool
+    status: Success
+    url: NotRequired[str]
+    warnings: NotRequired[list[str]]
+
+
+class BucketDefaults(TypedDict):
+    """What a new bucket gets unless its creator says otherwise"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    status: Success
+
+
+class BucketDeleted(TypedDict):
+    """A deleted bucket"""
+    deleted: str
+    node: Node
+    status: Success
+
+
+RetentionMode: TypeAlias = Literal["governance", "compliance"]
+
+
+class DefaultRetention(TypedDict):
+    """The retention that new versions get. It has either `days` or `years`"""
+    days: NotRequired[int | None]
+    mode: RetentionMode
+    years: NotRequired[int | None]
+
+
+VersioningState: TypeAlias = Literal["off", "enabled", "suspended"]
+
+
+Conflict: TypeAlias = Literal["newest", "siblings"]
+
+
+BucketMode: TypeAlias = Literal["available", "strict"]
+
+
+class BucketInfo(TypedDict):
+    """A bucket, its settings and its size"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    public_acl: bool
+    unsigned_writes: bool
+    user: NotRequired[str]
+    writers_replace_all: bool
+    default_retention: NotRequired[DefaultRetention]
+    object_lock: bool
+    versioning: VersioningState
+    conflict: Conflict
+    created: str
+    id: str
+    importing: NotRequired[bool]
+    mode: BucketMode
+    n: int
+    name: str
+    owner: str
+    public: bool
+    r: int
+    replica: NotRequired[bool]
+    restoring: NotRequired[bool]
+    settings_version: int
+    shards: int
+    sloppy: bool
+    w: int
+    bytes: int
+    objects: int
+    open_upload_bytes: NotRequired[int | None]
+    open_uploads: NotRequired[int | None]
+    status: Success
+
+
+class BucketMade(TypedDict):
+    """A bucket that exists after this request"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    public_acl: bool
+    unsigned_writes: bool
+    user: NotRequired[str]
+    writers_replace_all: bool
+    default_retention: NotRequired[DefaultRetention]
+    object_lock: bool
+    versioning: VersioningState
+    conflict: Conflict
+    created: str
+    id: str
+    importing: NotRequired[bool]
+    mode: BucketMode
+    n: int
+    name: str
+    owner: str
+    public: bool
+    r: int
+    replica: NotRequired[bool]
+    restoring: NotRequired[bool]
+    settings_version: int
+    shards: int
+    sloppy: bool
+    w: int
+    created_now: bool
+    node: Node
+    status: Success
+    warning: NotRequired[str | None]
+
+
+class BucketPolicy(TypedDict):
+    """The policy of a bucket"""
+    policy: NotRequired[str]
+    public: bool
+    status: Success
+    warnings: NotRequired[list[str]]
+
+
+class Bucket(TypedDict):
+    """A bucket and its settings"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    public_acl: bool
+    unsigned_writes: bool
+    user: NotRequired[str]
+    writers_replace_all: bool
+    default_retention: NotRequired[DefaultRetention]
+    object_lock: bool
+    versioning: VersioningState
+    conflict: Conflict
+    created: str
+    id: str
+    importing: NotRequired[bool]
+    mode: BucketMode
+    n: int
+    name: str
+    owner: str
+    public: bool
+    r: int
+    replica: NotRequired[bool]
+    restoring: NotRequired[bool]
+    settings_version: int
+    shards: int
+    sloppy: bool
+    w: int
+
+
+class Buckets(TypedDict):
+    """All buckets"""
+    buckets: list[Bucket]
+    status: Success
+
+
+class ChangeApplied(TypedDict):
+    """The layout that the members have chosen"""
+    epoch: int
+    stamp: str
+    status: Success
+
+
+class ChangeImport(TypedDict):
+    """Changes how an import goes on. Absent fields keep their values"""
+    allow_deletions: NotRequired[bool]
+    leave_out: NotRequired[list[str]]
+    paused: NotRequired[bool | None]
+    verify: NotRequired[bool]
+
+
+class MemberReplacement(TypedDict):
+    """A spare takes the place of a member, which is drained unless it is also in `remove`"""
+    new: str
+    old: str
+
+
+class MemberUpdate(TypedDict):
+    """Another zone or capacity for a member"""
+    capacity_bytes: NotRequired[int | None]
+    member: str
+    zone: NotRequired[str | None]
+
+
+class ChangeRequest(TypedDict):
+    """A change of the layout. Members are given by name or id. All parts are made at once"""
+    add: NotRequired[list[str]]
+    based_on: NotRequired[str | None]
+    cancel: NotRequired[bool]
+    copies: NotRequired[dict[str, int]]
+    drain: NotRequired[list[str]]
+    force: NotRequired[bool]
+    give_up: NotRequired[bool]
+    ignore_space: NotRequired[bool]
+    move_bytes_per_s: NotRequired[int | None]
+    remove: NotRequired[list[str]]
+    replace: NotRequired[list[MemberReplacement]]
+    replace_after_s: NotRequired[int | None]
+    set: NotRequired[list[MemberUpdate]]
+
+
+class FailureTolerance(TypedDict):
+    """Any so many nodes, or else zones, may fail while all buckets serve. Members that are down have been subtracted"""
+    nodes: int
+    zones: int
+
+
+class PreviewedBucket(TypedDict):
+    """A bucket for which the change sets another number of copies"""
+    added_bytes: NotRequired[int | None]
+    copies: int
+    copies_before: int
+    freed_bytes: NotRequired[int | None]
+    name: str
+    r: int
+    tolerates_afterwards: NotRequired[FailureTolerance | None]
+    w: int
+
+
+class PreviewedMember(TypedDict):
+    """A member after the change"""
+    capacity_bytes: int
+    edited: bool
+    fits: bool
+    free_bytes: NotRequired[int | None]
+    id: str
+    name: str
+    receives_bytes: int
+    role: str
+    sends_bytes: int
+    share: float
+    share_before: float
+    zone: str
+
+
+PlannedMove = TypedDict("PlannedMove", {"bytes": int, "from": str, "partitions": int, "to": str})
+
+
+class ChangePreview(TypedDict):
+    """What a change would do. Bytes and times are estimates"""
+    balance: float
+    buckets: list[PreviewedBucket]
+    bytes: int
+    duration_s: NotRequired[int | None]
+    members: list[PreviewedMember]
+    moves: list[PlannedMove]
+    partitions_at_risk: list[int]
+    partitions_outdated: list[int]
+    partitions_without_copy: list[int]
+    summary: list[str]
+    tolerates_afterwards: NotRequired[FailureTolerance | None]
+    tolerates_meanwhile: NotRequired[FailureTolerance | None]
+    warnings: list[str]
+
+
+class ChangePreviewed(TypedDict):
+    """A change that would be accepted now"""
+    change: ChangeRequest
+    preview: ChangePreview
+    status: Success
+
+
+class ChosenPart(TypedDict):
+    """A part, as in the response to its upload"""
+    etag: str
+    number: int
+
+
+class Chosen(TypedDict):
+    """The parts to join. Default: all uploaded parts"""
+    parts: NotRequired[list[ChosenPart]]
+
+
+ChunkState: TypeAlias = Literal["present", "lost", "unknown"]
+
+
+class Chunk(TypedDict):
+    """A chunk of a body"""
+    bytes: int
+    homes: NotRequired[list[Node] | None]
+    number: int
+    part: int
+    partition: NotRequired[int | None]
+    position: str
+    state: ChunkState
+
+
+class Chunks(TypedDict):
+    """The chunks of an object's body"""
+    bucket: str
+    chunks: list[Chunk]
+    chunks_in_all: int
+    dot: str
+    form: Literal["empty", "beside its record", "chunks"]
+    key: str
+    next: NotRequired[int | None]
+    parts: int
+    size: int
+    status: Success
+
+
+class BatchDeletion(TypedDict):
+    """An object to delete"""
+    key: str
+    version_id: NotRequired[str | None]
+
+
+class DeletionBatch(TypedDict):
+    """Objects or versions to delete"""
+    objects: list[BatchDeletion]
+
+
+class EncryptionKeyList(TypedDict):
+    """The named keys. No request returns a key itself"""
+    encrypted_buckets: list[str]
+    master_key: str
+    names: list[str]
+    status: Success
+
+
+class EventMissed(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    count: int
+    event: Literal["missed"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventSuspect(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["suspect"]
+    member: Node
+    at: NotRequired[str]
+    node: Node
+
+
+class EventDown(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["down"]
+    member: Node
+    at: NotRequired[str]
+    node: Node
+
+
+class EventStopped(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["stopped"]
+    member: Node
+    at: NotRequired[str]
+    node: Node
+
+
+class EventUp(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["up"]
+    member: Node
+    was: Literal["up", "suspect", "unheard", "down", "stopped"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventMaintenance(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["maintenance"]
+    member: Node
+    on: bool
+    at: NotRequired[str]
+    node: Node
+
+
+class EventRejoined(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["rejoined"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventAutopilotRemoves(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["autopilot_removes"]
+    member: Node
+    at: NotRequired[str]
+    node: Node
+
+
+class EventClockOff(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    ahead_ms: int
+    event: Literal["clock_off"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventClockRight(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["clock_right"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventOldCopyFound(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    by: Node
+    event: Literal["old_copy_found"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventFilling(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["filling"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventFilled(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["filled"]
+    at: NotRequired[str]
+    node: Node
+
+
+EventHintStored = TypedDict("EventHintStored", {
+    "bucket": NotRequired[str | None], "key": str, "for": Node, "event": Literal["hint_stored"], "at": NotRequired[str], "node": Node,
+})
+
+
+EventHintDelivered = TypedDict("EventHintDelivered", {
+    "bucket": NotRequired[str | None], "key": str, "for": Node, "event": Literal["hint_delivered"], "at": NotRequired[str], "node": Node,
+})
+
+
+class EventRepaired(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    nodes: list[Node]
+    event: Literal["repaired"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventMended(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    event: Literal["mended"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventRegisterDamaged(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    event: Literal["register_damaged"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventCopiesLost(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    nodes: list[Node]
+    event: Literal["copies_lost"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventRepairBegun(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    event: Literal["repair_begun"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventRepairEnded(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    chunks_healed: int
+    damaged: int
+    differences: int
+    event: Literal["repair_ended"]
+    records_healed: int
+    sent: int
+    unhealed: int
+    at: NotRequired[str]
+    node: Node
+
+
+class EventSiblingsMade(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    count: int
+    event: Literal["siblings_made"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventSiblingsResolved(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    event: Literal["siblings_resolved"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventGateHeld(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    by: Node
+    event: Literal["gate_held"]
+    why: str
+    at: NotRequired[str]
+    node: Node
+
+
+class EventForgotten(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bodies: int
+    bytes: int
+    event: Literal["forgotten"]
+    at: NotRequired[str]
+    node: Node
+
+
+Event: TypeAlias = Union[
+    EventMissed, EventSuspect, EventDown, EventStopped, EventUp, EventMaintenance, EventRejoined, EventAutopilotRemoves, EventClockOff,
+    EventClockRight, EventOldCopyFound, EventFilling, EventFilled, EventHintStored, EventHintDelivered, EventRepaired, EventMended,
+    EventRegisterDamaged, EventCopiesLost, EventRepairBegun, EventRepairEnded, EventSiblingsMade, EventSiblingsResolved, EventGateHeld,
+    EventForgotten,
+]
+
+
+class ExpirationQuery(TypedDict):
+    """What to look at"""
+    after: NotRequired[str | None]
+    configuration: NotRequired[Any]
+
+
+class ExpiringDay(TypedDict):
+    """What expires at one midnight"""
+    at: str
+    bytes: int
+    due: bool
+    objects: int
+
+
+class ExpiringObject(TypedDict):
+    """An object that will expire"""
+    at: str
+    key: str
+    rule: str
+    size: int
+    version_id: NotRequired[str | None]
+
+
+class Expirations(TypedDict):
+    """What expires among the keys that were looked at"""
+    days: list[ExpiringDay]
+    examined: int
+    next: NotRequired[str | None]
+    soonest: list[ExpiringObject]
+    status: Success
+
+
+class FinishImport(TypedDict):
+    """Ends an import"""
+    abandon: NotRequired[bool]
+    accept_conflicts: NotRequired[bool]
+
+
+class FinishRestore(TypedDict):
+    """Lets clients use a restored bucket"""
+    abandon: NotRequired[bool]
+
+
+Form: TypeAlias = dict[str, str]
+
+
+class FreeingSpace(TypedDict):
+    """The node has begun to free space"""
+    bytes: int
+    node: Node
+    status: Success
+    wait_s: int
+    warning: str
+
+
+class Healthy(TypedDict):
+    """The check passed"""
+    status: Success
+
+
+class ImportKeys(TypedDict):
+    """Keys to copy now, such as those that the source's listings hide"""
+    keys: list[str]
+
+
+class ImportProblem(TypedDict):
+    """A key that needs an operator's attention"""
+    key: str
+    reason: str
+
+
+ImportStage: TypeAlias = Literal["paused", "copying", "following", "verifying", "verified", "still_changing", "finished"]
+
+
+class ImportStatus(TypedDict):
+    """The progress of one bucket's import. It is some seconds old"""
+    bucket: str
+    bytes_copied: int
+    bytes_done: int
+    bytes_per_second: int
+    bytes_total: NotRequired[int | None]
+    conflict_count: int
+    conflicts: list[str]
+    deletions_held: int
+    failure: NotRequired[str | None]
+    left_out_count: int
+    node: NotRequired[str | None]
+    passes: int
+    problem_count: int
+    problems: list[ImportProblem]
+    remote: str
+    seconds_left: NotRequired[int | None]
+    source_bucket: str
+    stage: ImportStage
+    updated: NotRequired[str | None]
+    versions_copied: int
+    versions_done: int
+    versions_total: NotRequired[int | None]
+    versions_unlisted: int
+
+
+class ImportList(TypedDict):
+    """All imports, or the one that was changed"""
+    imports: list[ImportStatus]
+    status: Success
+
+
+class ImportedKeys(TypedDict):
+    """The keys that were not copied"""
+    problems: list[ImportProblem]
+    status: Success
+
+
+class JoinInvitation(TypedDict):
+    """What a new node needs to join"""
+    expires: str
+    join: str
+    status: Success
+    token: str
+
+
+class KeyChanged(TypedDict):
+    """An access key after the change"""
+    access_key_id: str
+    boundary: NotRequired[str]
+    created: NotRequired[str]
+    expires: NotRequired[str]
+    name: str
+    policy: NotRequired[str]
+    state: Literal["enabled", "disabled", "deleted"]
+    user: NotRequired[str]
+    warnings: NotRequired[list[str]]
+    status: Success
+
+
+class KeyCreated(TypedDict):
+    """An access key with its secret. The secret is never returned again"""
+    access_key_id: str
+    boundary: NotRequired[str]
+    created: NotRequired[str]
+    expires: NotRequired[str]
+    name: str
+    policy: NotRequired[str]
+    state: Literal["enabled", "disabled", "deleted"]
+    user: NotRequired[str]
+    warnings: NotRequired[list[str]]
+    secret_access_key: str
+    status: Success
+
+
+class KeyLimit(TypedDict):
+    """How many access keys a user may have and still create another itself"""
+    keys_max: NotRequired[int | None]
+
+
+class KeyUser(TypedDict):
+    """The user of an access key"""
+    user: str
+
+
+class Key(TypedDict):
+    """An access key without its secret"""
+    access_key_id: str
+    boundary: NotRequired[str]
+    created: NotRequired[str]
+    expires: NotRequired[str]
+    name: str
+    policy: NotRequired[str]
+    state: Literal["enabled", "disabled", "deleted"]
+    user: NotRequired[str]
+    warnings: NotRequired[list[str]]
+
+
+class Keys(TypedDict):
+    """All access keys"""
+    keys: list[Key]
+    status: Success
+
+
+class Placed(TypedDict):
+    """A member of the layout"""
+    capacity_bytes: NotRequired[int | None]
+    id: str
+    name: NotRequired[str | None]
+    zone: NotRequired[str | None]
+
+
+class Layout(TypedDict):
+    """The layout of the cluster"""
+    epoch: int
+    lists: list[list[int]]
+    members: list[Placed]
+    partition_bits: int
+    status: Success
+
+
+class BucketCopies(TypedDict):
+    """A bucket and its number of copies"""
+    copies: int
+    copies_before: int
+    name: str
+
+
+class MemberShare(TypedDict):
+    """A member and its part of the data"""
+    bytes_left: NotRequired[int | None]
+    capacity_bytes: int
+    done: NotRequired[bool | None]
+    id: str
+    name: str
+    rest: str
+    role: str
+    share: float
+    share_before: float
+    up: bool
+    zone: str
+
+
+ChangePhase: TypeAlias = Literal["idle", "filling", "moving", "finishing"]
+
+
+class ChangeProgress(TypedDict):
+    """How far a change of the layout is"""
+    left_s: NotRequired[int | None]
+    percent: NotRequired[int | None]
+    phase: ChangePhase
+    sentence: str
+    stuck: NotRequired[str | None]
+
+
+class LayoutStatus(TypedDict):
+    """The members, and how far a change is"""
+    buckets: list[BucketCopies]
+    epoch: int
+    members: list[MemberShare]
+    move_bytes_per_s: int
+    progress: ChangeProgress
+    replace_after_s: int
+    settings: str
+    stamp: str
+    status: Success
+
+
+class Retention(TypedDict):
+    """Protects a version from removal until a time"""
+    mode: RetentionMode
+    until: str
+
+
+class Lock(TypedDict):
+    """What protects a version"""
+    bucket: str
+    key: str
+    legal_hold: bool
+    retention: NotRequired[Retention]
+    status: Success
+    version_id: str
+
+
+class LockChange(TypedDict):
+    """Exactly one of `retention`, `remove_retention` and `legal_hold`"""
+    confirm_compliance: NotRequired[bool]
+    legal_hold: NotRequired[bool | None]
+    remove_retention: NotRequired[bool]
+    retention: NotRequired[Retention | None]
+
+
+class LostKey(TypedDict):
+    """An object whose data are lost"""
+    bucket: str
+    key: str
+    version_id: NotRequired[str | None]
+
+
+class LostPage(TypedDict):
+    """A page of lost objects"""
+    next: NotRequired[str | None]
+    objects: list[LostKey]
+    status: Success
+
+
+class Maintained(TypedDict):
+    """The maintenance state of a member"""
+    maintenance: bool
+    member: Node
+    status: Success
+
+
+class Version(TypedDict):
+    """One version of a key"""
+    dot: str
+    etag: str
+    headers: dict[str, str]
+    kind: Literal["value", "deleted"]
+    modified: str
+    size: int
+
+
+class Known(TypedDict):
+    """Everything known about a read, without the bodies"""
+    bucket: str
+    clocks: list[Clock]
+    context: str
+    delete_marker: bool
+    down: list[Node]
+    exists: bool
+    expires: NotRequired[str]
+    holders_unheard: list[Node]
+    key: str
+    node: Node
+    preference_list: list[Node]
+    siblings: int
+    stand_ins: list[Node]
+    status: Success
+    version_id: NotRequired[str]
+    versions: list[Version]
+
+
+MissingKey: TypeAlias = Union[Known, Problem]
+
+
+class BatchMove(TypedDict):
+    """An object to move, and its new key"""
+    key: str
+    to_key: str
+
+
+class MoveBatch(TypedDict):
+    """Objects to move or rename"""
+    objects: list[BatchMove]
+    replace: NotRequired[bool]
+    to_bucket: NotRequired[str | None]
+
+
+class NamedSettings(TypedDict):
+    conflict: NotRequired[Conflict | None]
+    mode: NotRequired[BucketMode | None]
+    n: NotRequired[int | None]
+    name: str | None
+    r: NotRequired[int | None]
+    sloppy: NotRequired[bool | None]
+    w: NotRequired[int | None]
+
+
+class NewBucketDefaults(TypedDict):
+    """What new buckets shall get"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+
+
+class NewBucketPolicy(TypedDict):
+    """The new policy of a bucket: either `policy` or `public_prefix`"""
+    confirm_public: NotRequired[bool]
+    policy: NotRequired[str | None]
+    public_prefix: NotRequired[str | None]
+
+
+class NewConfiguration(TypedDict):
+    """The new configuration of a bucket"""
+    configuration: Any
+
+
+RightName: TypeAlias = Literal["read", "write", "admin", "replicate"]
+
+
+class NewKey(TypedDict):
+    """Settings of a new access key. Without `user`, `policy` and `rights`, it may use all buckets"""
+    access_key_id: NotRequired[str | None]
+    boundary: NotRequired[str | None]
+    buckets: NotRequired[list[str] | None]
+    disabled: NotRequired[bool]
+    expires: NotRequired[str | None]
+    name: NotRequired[str]
+    policy: NotRequired[str | None]
+    prefix: NotRequired[str | None]
+    rights: NotRequired[list[RightName] | None]
+    secret_access_key: NotRequired[str | None]
+    until: NotRequired[str | None]
+    user: NotRequired[str | None]
+
+
+class NewObjectTags(TypedDict):
+    """All tags that an object shall have"""
+    tags: dict[str, str]
+
+
+class KeyRights(TypedDict):
+    """What an access key may do: either `policy` or `rights`"""
+    buckets: NotRequired[list[str] | None]
+    policy: NotRequired[str | None]
+    prefix: NotRequired[str | None]
+    rights: NotRequired[list[RightName] | None]
+    until: NotRequired[str | None]
+
+
+class NewRole(TypedDict):
+    """The rights of a role, and the clients that may assume it"""
+    allows: KeyRights
+    duration_s_max: NotRequired[int | None]
+    trusts: list[str]
+
+
+class NewSecret(TypedDict):
+    """How to replace a secret"""
+    give_up: NotRequired[bool | None]
+    keep_old_s: NotRequired[int | None]
+    skip_down: NotRequired[bool | None]
+    value: NotRequired[str | None]
+
+
+class ObjectTags(TypedDict):
+    """The tags of an object"""
+    bucket: str
+    key: str
+    status: Success
+    tags: dict[str, str]
+    version_id: NotRequired[str]
+
+
+class OrderPass(TypedDict):
+    """Begins a pass now, in place of one that is under way"""
+    prune_max: NotRequired[int]
+
+
+class OrderedPass(TypedDict):
+    """A pass was ordered. It has ended when `last_pass` has this number or a higher one"""
+    order: int
+    status: Success
+
+
+class OrphanCount(TypedDict):
+    """The orphans of one bucket on one node"""
+    bytes: int
+    id: str
+    name: str
+    objects: int
+
+
+class OrphanCounts(TypedDict):
+    """The deleted buckets of which a node holds objects"""
+    buckets: list[OrphanCount]
+    node: Node
+    status: Success
+
+
+class OrphanRemoved(TypedDict):
+    """An object that is no orphan any more"""
+    key: str
+    locked: int
+    recovered_as: list[str]
+    status: Success
+
+
+class BucketLoad(TypedDict):
+    """The requests of a bucket in the last day"""
+    bytes_in: int
+    bytes_out: int
+    failed: int
+    name: str
+    refused: int
+    requests: int
+
+
+class RoomForecast(TypedDict):
+    """How long the room lasts"""
+    bytes_per_day: NotRequired[int | None]
+    days_left: NotRequired[float | None]
+    message: str
+
+
+class BucketSize(TypedDict):
+    bytes: int
+    name: str
+    objects: int
+
+
+class LoadSeries(TypedDict):
+    """The requests of all nodes and gateways. Each list has a sum for each step, and the last step is the current one"""
+    begins: str
+    bytes_in: list[int]
+    bytes_out: list[int]
+    failed: list[int]
+    refused: list[int]
+    requests: list[int]
+    step_ms: int
+
+
+class RoomLeft(TypedDict):
+    """An estimate of how much more the cluster can store"""
+    bytes: int
+    copies: int
+    limited_by: list[Node]
+    message: str
+
+
+class StoredTotal(TypedDict):
+    """The objects of all buckets. Their copies are not counted"""
+    buckets: int
+    buckets_uncounted: int
+    bytes: int
+    objects: int
+
+
+class StoredSample(TypedDict):
+    at: str
+    bytes: int
+
+
+class Overview(TypedDict):
+    """What the cluster stores, how much more fits, and its load in the last day"""
+    busiest: list[BucketLoad]
+    forecast: RoomForecast
+    largest: list[BucketSize]
+    last_day: NotRequired[LoadSeries | None]
+    node: Node
+    room: NotRequired[RoomLeft | None]
+    status: Success
+    stored: StoredTotal
+    stored_history: list[StoredSample]
+    warnings: list[str]
+
+
+class OwnershipAnswer(TypedDict):
+    """The ownership of a bucket"""
+    object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    public_acl: bool
+    unsigned_writes: bool
+    user: NotRequired[str]
+    writers_replace_all: bool
+    acl: NotRequired[dict[str, list[str]]]
+    public_access_block: NotRequired[list[str]]
+    status: Success
+
+
+class OwnershipChange(TypedDict):
+    """Exactly one of the fields"""
+    acl: NotRequired[dict[str, list[str]] | None]
+    object_ownership: NotRequired[str | None]
+    public_access_block: NotRequired[list[str] | None]
+    unsigned_writes: NotRequired[bool | None]
+    user: NotRequired[str | None]
+
+
+class Listed(TypedDict):
+    """An object in a page"""
+    clock: list[Life]
+    dot: str
+    etag: str
+    key: str
+    modified: str
+    siblings: int
+    size: int
+    version_id: NotRequired[str]
+
+
+class Page(TypedDict):
+    """A page of keys"""
+    bucket: str
+    next: NotRequired[str | None]
+    objects: list[Listed]
+    prefixes: list[str]
+    status: Success
+
+
+class PartSent(TypedDict):
+    """An uploaded part"""
+    etag: str
+    number: int
+    size: int
+    status: Success
+
+
+class PartTaken(TypedDict):
+    """A part that was stored and added to its upload"""
+    bytes: int
+    checksum: str
+    chosen: bool
+    etag: str
+    node: Node
+    part: int
+    status: Success
+
+
+class ProviderConfig(TypedDict):
+    """An OpenID Connect provider"""
+    ca: NotRequired[str | None]
+    client_id: str
+    client_secret: NotRequired[str | None]
+    console: NotRequired[bool]
+    groups_claim: NotRequired[str | None]
+    issuer: str
+    keys: NotRequired[str | None]
+    other_origins: NotRequired[list[str]]
+    scopes: NotRequired[list[str]]
+    trusted_clients: NotRequired[list[str]]
+
+
+class ProviderList(TypedDict):
+    """All providers, or the one that was set, by name"""
+    providers: dict[str, ProviderConfig]
+    status: Success
+    warnings: list[str]
+
+
+class TransferNode(TypedDict):
+    """A node for the transfer"""
+    id: str
+    name: str
+    rest: str
+    up: bool
+
+
+class PartToRead(TypedDict):
+    """A part of a body, with a grant to read it"""
+    chunk_bytes: int
+    crc64nvme: NotRequired[str | None]
+    grant: str
+    homes: list[list[int]]
+    number: int
+    offset: int
+    size: int
+
+
+class ReadPlan(TypedDict):
+    """Where the body of an object is stored, with grants to read it"""
+    bucket: str
+    direct: bool
+    dot: str
+    etag: str
+    expires: str
+    headers: dict[str, str]
+    key: str
+    modified: str
+    next: NotRequired[int | None]
+    nodes: list[TransferNode]
+    parts: list[PartToRead]
+    siblings: int
+    size: int
+    status: Success
+    version_id: NotRequired[str]
+
+
+class Remote(TypedDict):
+    """Another S3 store and the key to it"""
+    access_key_id: str
+    ca: NotRequired[str | None]
+    region: NotRequired[str | None]
+    secret_access_key: str
+    url: str
+
+
+class RemoteKey(TypedDict):
+    """A remote with its secret"""
+    remote: Remote
+    status: Success
+
+
+class RemoteSummary(TypedDict):
+    """A remote without its secret"""
+    access_key_id: str
+    ca: NotRequired[str]
+    name: str
+    region: str
+    url: str
+
+
+class RemoteList(TypedDict):
+    """All remotes, or the one that was set"""
+    remotes: list[RemoteSummary]
+    status: Success
+
+
+class Portion(TypedDict):
+    """Progress, relative to the total counted at the beginning"""
+    all: int
+    done: int
+
+
+class Healed(TypedDict):
+    """What was repaired"""
+    chunks: int
+    records: int
+    sent: int
+
+
+class Compared(TypedDict):
+    """Progress of the comparison with a member"""
+    member: Node
+    parts: Portion
+    state: Literal["waiting", "comparing", "compared", "down", "incomplete"]
+
+
+class CheckedObjects(TypedDict):
+    """Whether the objects of all buckets have their chunks"""
+    checked: int
+    lost: int
+    lost_keys: list[LostKey]
+    unchecked: int
+
+
+RepairStage: TypeAlias = Literal["starting", "counting", "records", "chunks", "members", "healing", "objects", "over"]
+
+
+class UnhealedKey(TypedDict):
+    """A key that could not be repaired"""
+    bucket: NotRequired[str | None]
+    key: str
+
+
+class Unhealed(TypedDict):
+    """What could not be repaired"""
+    count: int
+    keys: list[UnhealedKey]
+
+
+class Repair(TypedDict):
+    """Progress and findings of a repair"""
+    begun: str
+    bytes: Portion
+    chunks: Portion
+    damaged: int
+    differences: int
+    ended: NotRequired[str | None]
+    healed: Healed
+    left_out: list[Node]
+    members: list[Compared]
+    number: int
+    objects: NotRequired[CheckedObjects | None]
+    percent: float
+    records: Portion
+    running: bool
+    stage: RepairStage
+    unhealed: Unhealed
+
+
+class RepairBegun(TypedDict):
+    """A repair that was started or joined"""
+    node: Node
+    repair: NotRequired[Repair | None]
+    status: Success
+    joined: bool
+
+
+class ReplicationPass(TypedDict):
+    """One comparison of a bucket with its target. It counts versions"""
+    began_ms: int
+    compared: int
+    ended_ms: NotRequired[int | None]
+    expected: int
+    failed: int
+    has_gaps: bool
+    order: int
+    pruned: int
+    sent: int
+    sent_bytes: int
+    surplus: int
+
+
+class ReplicationProblem(TypedDict):
+    """A key that cannot be sent"""
+    key: str
+    why: str
+
+
+ReplicatedBucket = TypedDict("ReplicatedBucket", {
+    "bucket": str, "failure": NotRequired[str | None], "has_more_waiting": bool, "is_paused": bool,
+    "keeps_versions": NotRequired[bool | None], "lag_ms": int, "last_pass": NotRequired[ReplicationPass | None],
+    "pass": NotRequired[ReplicationPass | None], "problems": list[ReplicationProblem], "remote": str, "target_bucket": str,
+    "writes_waiting": int,
+})
+
+
+class ReplicaBucket(TypedDict):
+    """A bucket that another cluster fills, and that clients only read"""
+    bucket: str
+    is_promoted: bool
+    last_contact_ms: NotRequired[int | None]
+    origin: NotRequired[str | None]
+
+
+class ReplicationList(TypedDict):
+    """All replicated buckets and replicas, or the one that was changed"""
+    buckets: list[ReplicatedBucket]
+    replicas: list[ReplicaBucket]
+    status: Success
+
+
+class Request(TypedDict):
+    """A request that a node answered. Members are indexes into the members of `GET /v1/layout`"""
+    answered: list[int]
+    bucket: str
+    coordinator: NotRequired[int | None]
+    down: list[int]
+    hinted: list[list[int]]
+    homes: list[int]
+    key: str
+    partition: int
+    took_us: int
+    verb: Literal["put", "get", "delete"]
+    via: NotRequired[int | None]
+
+
+class RestoreAccess(TypedDict):
+    """Adds the keys, users, roles and the like of a backup. What the cluster knows stays as it is"""
+    access: dict[str, Any]
+    dry_run: NotRequired[bool]
+    only_encryption_keys: NotRequired[bool]
+
+
+class RestoredAccess(TypedDict):
+    """What a restore has done, or would do, besides storing objects"""
+    added: list[str]
+    kept: list[str]
+    status: Success
+    warnings: list[str]
+
+
+class RestoredBucket(TypedDict):
+    """A bucket that is restored"""
+    inactive: list[str]
+    is_continued: bool
+    is_finished: bool
+    status: Success
+    warnings: list[str]
+
+
+RewindAction: TypeAlias = Literal["restore", "undelete", "delete"]
+
+
+class RewindChange(TypedDict):
+    """A key that differs from what it was"""
+    action: RewindAction
+    key: str
+    modified: str
+    size: int
+    version_id: NotRequired[str]
+
+
+class RewindPlan(TypedDict):
+    """A page of what a rewind would change"""
+    bucket: str
+    changes: list[RewindChange]
+    examined: int
+    next: NotRequired[str | None]
+    status: Success
+
+
+class Role(TypedDict):
+    """A role"""
+    arn: str
+    duration_s_max: int
+    name: str
+    policy: str
+    trusts: list[str]
+    until: NotRequired[str | None]
+    warnings: NotRequired[list[str]]
+
+
+class RoleList(TypedDict):
+    """All roles, or the one that was set"""
+    roles: list[Role]
+    status: Success
+
+
+class SecretFingerprints(TypedDict):
+    """Salted hashes of the secrets that no route returns"""
+    fingerprints: dict[str, str]
+    salt: str
+    status: Success
+
+
+class SecretSummary(TypedDict):
+    """A secret without its value"""
+    about: str
+    name: str
+    progress: NotRequired[str | None]
+    replaced: NotRequired[str | None]
+
+
+class SecretList(TypedDict):
+    """The secrets of the cluster, and the access keys whose secret was replaced"""
+    secrets: list[SecretSummary]
+    status: Success
+
+
+class SecretReplaced(TypedDict):
+    """A secret after its replacement"""
+    access_key_id: NotRequired[str | None]
+    name: str
+    status: Success
+    value: NotRequired[str | None]
+
+
+class SharedLink(TypedDict):
+    """A URL that reads an object"""
+    bucket: str
+    key: str
+    signed_by: str
+    status: Success
+    until: str
+    url: str
+
+
+class Siblings(TypedDict):
+    """Metadata of a key with concurrent versions, and how to resolve the conflict"""
+    bucket: str
+    clocks: list[Clock]
+    context: str
+    delete_marker: bool
+    down: list[Node]
+    exists: bool
+    expires: NotRequired[str]
+    holders_unheard: list[Node]
+    key: str
+    node: Node
+    preference_list: list[Node]
+    siblings: int
+    stand_ins: list[Node]
+    status: Success
+    version_id: NotRequired[str]
+    versions: list[Version]
+    error: str
+    message: str
+    what_to_do: str
+
+
+class StartImport(TypedDict):
+    """Creates a bucket that is filled from a remote. Repeating it changes only `paused`"""
+    paused: NotRequired[bool]
+    remote: str
+    source_bucket: NotRequired[str | None]
+
+
+class StartRestore(TypedDict):
+    """Creates a bucket that refuses clients until its restore is finished. Repeating it changes nothing"""
+    activate: NotRequired[list[str]]
+    definition: dict[str, Any]
+    dry_run: NotRequired[bool]
+    source: str
+
+
+Owed = TypedDict("Owed", {"count": int, "for": str})
+
+
+class Figures(TypedDict):
+    """What a node reports about itself. Rates are null if the measured time is too short"""
+    bytes_in_per_s: NotRequired[float | None]
+    bytes_out_per_s: NotRequired[float | None]
+    clock_off_ms: NotRequired[int | None]
+    disk_total_bytes: NotRequired[int | None]
+    disk_used_bytes: NotRequired[int | None]
+    failed_per_s: NotRequired[float | None]
+    for_slow_members: int
+    hints: list[Owed]
+    in_flight: int
+    memory_bytes: NotRequired[int | None]
+    p50_ms: NotRequired[float | None]
+    p99_ms: NotRequired[float | None]
+    refused: int
+    requests_per_s: NotRequired[float | None]
+    uptime_s: int
+
+
+class Link(TypedDict):
+    """A connection to another member"""
+    dropped: int
+    member: Node
+    received_bytes: int
+    round_trip_us: int
+    sent_bytes: int
+    up: bool
+
+
+class Stats(TypedDict):
+    """Load of a node"""
+    average: Figures
+    bytes_in: int
+    bytes_out: int
+    failed: int
+    links: list[Link]
+    node: Node
+    requests: int
+    status: Success
+
+
+class Finger(TypedDict):
+    """A finger: the first node at or after a position"""
+    node: Node
+    position: str
+    power: int
+    start: str
+
+
+class Place(TypedDict):
+    """A node and its position on the ring"""
+    node: Node
+    position: str
+
+
+class Table(TypedDict):
+    """The Chord routing table of a node"""
+    fingers: list[Finger]
+    node: Node
+    position: str
+    predecessor: NotRequired[Place | None]
+    status: Success
+    successors: list[Place]
+
+
+class LoadRates(TypedDict):
+    """The load of one bucket, access key, operation or object"""
+    bytes_in_per_s: float
+    bytes_out_per_s: float
+    failed_per_s: float
+    label: NotRequired[str | None]
+    max_ms: NotRequired[float | None]
+    mean_ms: NotRequired[float | None]
+    name: str
+    refused_per_s: float
+    requests_per_s: float
+
+
+class TopLoad(TypedDict):
+    """The load of the last two seconds. Each list has the heaviest entries first"""
+    buckets: list[LoadRates]
+    gateway: bool
+    keys: list[LoadRates]
+    node: Node
+    objects: list[LoadRates]
+    operations: list[LoadRates]
+    silent: list[Node]
+    status: Success
+    total: LoadRates
+
+
+class Undeleted(TypedDict):
+    """An object that exists again"""
+    bucket: str
+    copied: bool
+    key: str
+    markers_removed: int
+    status: Success
+    version_id: str
+
+
+class PartHeld(TypedDict):
+    """An uploaded part"""
+    etag: str
+    number: int
+    size: int
+
+
+class Upload(TypedDict):
+    """An upload and its parts"""
+    bucket: str
+    key: str
+    parts: list[PartHeld]
+    state: Literal["open", "completed", "aborted"]
+    status: Success
+    upload: str
+
+
+class UploadGivenUp(TypedDict):
+    """An aborted upload"""
+    state: Literal["aborted"]
+    status: Success
+    upload: str
+
+
+class UserQuota(TypedDict):
+    """The limits of a user over all its buckets. Absent or null: none, or for buckets the default"""
+    buckets: NotRequired[int | None]
+    bytes: NotRequired[int | None]
+    objects: NotRequired[int | None]
+
+
+class User(TypedDict):
+    """A user, what it stores, and its limits"""
+    buckets: int
+    buckets_max: int
+    bytes: NotRequired[int | None]
+    keys_max: NotRequired[int]
+    name: str
+    objects: NotRequired[int | None]
+    quota: UserQuota
+
+
+class UserList(TypedDict):
+    """All users, or the one that was asked for"""
+    status: Success
+    users: list[User]
+
+
+class ListedVersion(TypedDict):
+    """A version or a delete marker"""
+    delete_marker: bool
+    etag: str
+    key: str
+    latest: bool
+    legal_hold: NotRequired[bool]
+    modified: str
+    retention: NotRequired[Retention]
+    size: int
+    version_id: str
+
+
+class VersionPage(TypedDict):
+    """A page of versions: by key, and within a key the newest first"""
+    bucket: str
+    next: NotRequired[str | None]
+    next_version: NotRequired[str | None]
+    prefixes: list[str]
+    status: Success
+    versions: list[ListedVersion]
+
+
+class VersioningAnswer(TypedDict):
+    """The versioning of a bucket"""
+    default_retention: NotRequired[DefaultRetention]
+    object_lock: bool
+    versioning: VersioningState
+    keep_versions_days: NotRequired[int]
+    status: Success
+
+
+class VersioningUpdate(TypedDict):
+    """What to change. Absent fields stay as they are"""
+    confirm_compliance: NotRequired[bool]
+    default_retention: NotRequired[DefaultRetention | None]
+    keep_versions_days: NotRequired[int | None]
+    object_lock: NotRequired[bool | None]
+    remove_default_retention: NotRequired[bool]
+    versioning: NotRequired[VersioningState | None]
+
+
+class KnownBackups(TypedDict):
+    """The last backups, as the status of a cluster shows them"""
+    last: NotRequired[BackupReport | None]
+    last_whole: NotRequired[BackupReport | None]
+    message: str
+
+
+class Scrub(TypedDict):
+    """The current scrub, or the last one"""
+    bytes: int
+    chunks: int
+    damaged: int
+    ended_ms: int
+    records: int
+    running: bool
+
+
+class Checked(TypedDict):
+    """Integrity checks of the disk of the node asked"""
+    chunks_repaired: int
+    copies_lost: int
+    differences: int
+    fingerprints_wrong: int
+    read_through: bool
+    records_repaired: int
+    scrub: Scrub
+
+
+FindingKind: TypeAlias = Literal[
+    "data_loss", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "node_down", "disk_stalled",
+    "disk_full", "change_stuck", "refilling", "clock_off", "event_queue_full", "maintenance", "changing", "copies_missing", "catching_up",
+    "writes_waiting", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished",
+    "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
+    "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+]
+
+
+class Finding(TypedDict):
+    """Something that an operator should know"""
+    kind: FindingKind
+    level: Literal["good", "watch", "alarm"]
+    message: str
+    what_to_do: str
+
+
+class Forgetting(TypedDict):
+    """Overwritten and deleted objects whose disk space has not been freed"""
+    bodies: int
+    bytes: int
+    held_because: NotRequired[str | None]
+    held_by: NotRequired[Node | None]
+
+
+Many: TypeAlias = Literal["many"]
+
+
+HintedPartitions: TypeAlias = Union[list[int], Many]
+
+
+class Facts(TypedDict):
+    """What a member reports about itself"""
+    actor: str
+    boot: int
+    disk_total_bytes: int
+    disk_used_bytes: int
+    epoch: int
+    format_level: int
+    hinted_partitions: HintedPartitions
+    soundness: Literal["sound", "unvouched", "filling"]
+
+
+class RefillProgress(TypedDict):
+    """Estimated progress of a member that copies its data back"""
+    left_s: NotRequired[int | None]
+    percent: int
+
+
+class RegisteredWith(TypedDict):
+    """The member that another one registered with. The founder registered with itself"""
+    id: str
+    name: str
+    address: str
+
+
+class Member(TypedDict):
+    """A member as seen by the node asked"""
+    address: str
+    capacity_bytes: int
+    clock_ahead_ms: NotRequired[int | None]
+    disk_full: bool
+    facts: NotRequired[Facts | None]
+    hints_owed: int
+    id: str
+    maintenance: bool
+    name: str
+    refill: NotRequired[RefillProgress | None]
+    registered_with: NotRequired[RegisteredWith | None]
+    rest: str
+    role: NotRequired[str | None]
+    s3: str
+    self: bool
+    since: NotRequired[str | None]
+    state: Literal["up", "suspect", "unheard", "down", "stopped"]
+    up: bool
+    version: NotRequired[str | None]
+    zone: str
+
+
+HealthVerdict: TypeAlias = Literal["ok", "degraded", "data_loss"]
+
+
+class View(TypedDict):
+    """The cluster as seen by the node asked, with recent statistics of all members"""
+    backup: NotRequired[KnownBackups | None]
+    checked: Checked
+    clock_off_ms: NotRequired[int | None]
+    cluster: str
+    down: list[Node]
+    epoch: int
+    findings: list[Finding]
+    forgetting: Forgetting
+    headline: str
+    level: Literal["good", "watch", "alarm"]
+    members: list[Member]
+    node: Node
+    partitions: int
+    role: Literal["node", "gateway"]
+    sentence: str
+    status: Success
+    unsafe_no_sync: bool
+    verdict: HealthVerdict
+    stats: dict[str, Figures]
+
+
+class Located(TypedDict):
+    """Where a key is stored"""
+    bucket: str
+    homes: int
+    key: str
+    partition: int
+    position: str
+    preference_list: list[Node]
+    status: Success
+
+
+class Way(TypedDict):
+    """The result of a Chord lookup"""
+    found: NotRequired[Place | None]
+    location: NotRequired[Located | None]
+    path: list[Place]
+    position: str
+    status: Success
+    timeouts: int
+
+
+class Webhook(TypedDict):
+    """Where events are sent"""
+    backlog_max: NotRequired[int | None]
+    ca: NotRequired[str | None]
+    token: NotRequired[str | None]
+    url: str
+
+
+class WebhookSummary(TypedDict):
+    """A webhook without its secrets"""
+    arn: str
+    backlog: list[EventBacklog]
+    backlog_max: int
+    ca: NotRequired[str]
+    failure: NotRequired[str | None]
+    late: int
+    more_waiting: bool
+    name: str
+    origin: str
+    waiting: int
+    waiting_since: NotRequired[str | None]
+
+
+class WebhookList(TypedDict):
+    """All webhooks, or the one that was set or tested"""
+    status: Success
+    webhooks: list[WebhookSummary]
+
+
+class PartToSend(TypedDict):
+    """Which node should receive a part, with a grant to send it"""
+    grant: str
+    node: int
+    number: int
+
+
+class WritePlan(TypedDict):
+    """Which nodes should receive the parts of an upload, with grants to send them"""
+    bucket: str
+    expires: str
+    key: str
+    nodes: list[TransferNode]
+    parts: list[PartToSend]
+    status: Success
+
+
+class NewSettings(TypedDict):
+    """Settings of a new bucket, from the query or a JSON body. The query wins"""
+    conflict: NotRequired[Conflict | None]
+    mode: NotRequired[BucketMode | None]
+    n: NotRequired[int | None]
+    name: NotRequired[str | None]
+    r: NotRequired[int | None]
+    sloppy: NotRequired[bool | None]
+    w: NotRequired[int | None]
+
+
+RemoveBucketConfigurationKind: TypeAlias = Literal[
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+]
+
+
+BucketConfigurationKind: TypeAlias = Literal[
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+]
+
+
+ReplaceBucketConfigurationKind: TypeAlias = Literal[
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+]
+
+
+class Cluster(TypedDict):
+    """The cluster as seen by the node asked"""
+    backup: NotRequired[KnownBackups | None]
+    checked: Checked
+    clock_off_ms: NotRequired[int | None]
+    cluster: str
+    down: list[Node]
+    epoch: int
+    findings: list[Finding]
+    forgetting: Forgetting
+    headline: str
+    level: Literal["good", "watch", "alarm"]
+    members: list[Member]
+    node: Node
+    partitions: int
+    role: Literal["node", "gateway"]
+    sentence: str
+    status: Success
+    unsafe_no_sync: bool
+    verdict: HealthVerdict
+
+
+class RepairTold(TypedDict):
+    """Progress of a node's repair"""
+    node: Node
+    repair: NotRequired[Repair | None]
+    status: Success
