@@ -16,6 +16,12 @@ pub fn unix_ms() -> u64 {
     since_epoch().as_millis() as u64
 }
 
+/// Unix time in microseconds.
+#[must_use]
+pub fn unix_us() -> u64 {
+    since_epoch().as_micros() as u64
+}
+
 pub(crate) fn since_epoch() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default()
 }

@@ -8,7 +8,14 @@ pub const QUEUE_BUCKET: &str = "_events";
 pub const IMPORT_BUCKET: &str = "_imports";
 /// Holds the keys that wait to be replicated, and the progress of each replication.
 pub const REPLICATION_BUCKET: &str = "_replication";
+/// Holds the history of the load and of the stored bytes.
+pub const USAGE_BUCKET: &str = "_usage";
+/// Holds the audit log, and the queue of its batches that wait for their target.
+pub const AUDIT_BUCKET: &str = "_audit";
 
 pub fn is_hidden(bucket: &str) -> bool {
-    matches!(bucket, SIDE_BUCKET | QUEUE_BUCKET | IMPORT_BUCKET | REPLICATION_BUCKET)
+    matches!(
+        bucket,
+        SIDE_BUCKET | QUEUE_BUCKET | IMPORT_BUCKET | REPLICATION_BUCKET | AUDIT_BUCKET | USAGE_BUCKET
+    )
 }

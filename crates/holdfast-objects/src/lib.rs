@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 // Layer: names and errors.
+pub mod audit_record;
 pub mod dots;
 pub mod error;
 pub mod hidden_buckets;
@@ -35,6 +36,7 @@ mod queues;
 pub mod backend;
 
 // Layer: what is stored of a bucket, a key and a remote, without regard to the client.
+pub mod audit;
 pub mod configurations;
 pub mod records;
 pub mod remotes;
@@ -53,7 +55,8 @@ pub mod quotas;
 // Layer: put, get, list, copy, delete and multipart uploads.
 pub mod operations;
 
-// Layer: the past of versioned buckets, and versions on their way to or from a backup or a replica.
+// Layer: the audit log, the past of versioned buckets, and versions on their way to or from a backup or a replica.
+pub mod audit_log;
 pub mod history;
 pub mod portable;
 
@@ -63,3 +66,4 @@ pub mod replication;
 // Layer: what operators ask for, and what nodes do unasked.
 pub mod admin;
 pub mod jobs;
+pub mod usage_history;

@@ -37,7 +37,8 @@ error_codes! {
         MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch
         AccessControlListNotSupported InvalidBucketAclWithObjectOwnership MalformedACLError InvalidRedirectLocation
         MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress InvalidTag
-        InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets IllegalVersioningConfigurationException;
+        InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets IllegalVersioningConfigurationException
+        InvalidTargetBucketForLogging;
     FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch QuotaExceeded;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration

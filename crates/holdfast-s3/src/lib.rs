@@ -46,4 +46,5 @@ pub mod sts;
 // Layer: answers.
 pub mod remote;
 pub mod response;
+pub mod server_access_log;
 pub mod website;

@@ -22,6 +22,12 @@ impl DiskGauge {
         self.space.disk_bytes()
     }
 
+    /// Stores on one file system of a machine have the same device.
+    #[must_use]
+    pub fn device(&self) -> Option<u64> {
+        self.space.device
+    }
+
     /// Whether new data is refused.
     #[must_use]
     pub fn is_full(&self) -> bool {

@@ -7,6 +7,7 @@
 //! `statvfs` is called at most once a second, earlier if much was written, and never while nothing
 //! is written.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -42,6 +43,12 @@ impl DiskBytes {
         self.total.saturating_sub(self.used)
     }
 
+    /// The free bytes beyond the reserve.
+    #[must_use]
+    pub fn usable(self) -> u64 {
+        self.free().saturating_sub(default_reserve_bytes(self.total))
+    }
+
     /// Whether a store on this disk refuses new data. It may do so earlier, to leave room for merges.
     #[must_use]
     pub fn has_only_reserve(self) -> bool {
@@ -56,6 +63,8 @@ type MergeBytesMax = Box<dyn Fn() -> u64 + Send + Sync>;
 pub(crate) struct FreeSpace {
     /// The directory of the segments.
     pub(crate) path: PathBuf,
+    /// The device of its file system. It is read once, because `stat` may wait for a disk that hangs.
+    pub(crate) device: Option<u64>,
     reserve_bytes: Option<u64>,
     merge_bytes_max: MergeBytesMax,
     started: Instant,
@@ -74,6 +83,7 @@ pub(crate) struct FreeSpace {
 impl FreeSpace {
     pub(crate) fn new(path: PathBuf, reserve_bytes: Option<u64>, merge_bytes_max: MergeBytesMax) -> Self {
         Self {
+            device: std::fs::metadata(&path).ok().map(|directory| directory.dev()),
             path,
             reserve_bytes,
             merge_bytes_max,

@@ -9,12 +9,16 @@ use crate::commands::access::key::{self, KeyCommand};
 use crate::commands::access::oidc::{self, OidcCommand};
 use crate::commands::access::role::{self, RoleCommand};
 use crate::commands::access::user::{self, UserCommand};
+use crate::commands::apply::export::{self, ExportArgs};
+use crate::commands::apply::{self, ApplyArgs};
+use crate::commands::audit::{self, AuditArgs};
 use crate::commands::backup::restore::{self, RestoreArgs};
 use crate::commands::backup::{self, BackupCommand};
 use crate::commands::buckets::webhook::{self, WebhookCommand};
 use crate::commands::buckets::{self, BucketCommand, MbArgs, RbArgs};
 use crate::commands::cluster::locate::{self, LocateArgs};
 use crate::commands::cluster::repair::{self, RepairArgs};
+use crate::commands::cluster::top::{self, TopArgs};
 use crate::commands::cluster::{self, ClusterCommand};
 use crate::commands::import::{self, ImportArgs};
 use crate::commands::node::authority::{self, AuthorityArgs};
@@ -103,6 +107,8 @@ pub enum CliCommand {
     Undelete(UndeleteArgs),
     Rewind(RewindArgs),
     Lock(LockArgs),
+    Apply(ApplyArgs),
+    Export(ExportArgs),
     Import(Box<ImportArgs>),
     /// Back up the cluster to a directory or any S3 store; list, check and forget backups
     #[command(subcommand)]
@@ -111,6 +117,7 @@ pub enum CliCommand {
     /// Watch the buckets that are sent to another store, and promote replicas
     #[command(subcommand)]
     Replication(ReplicationCommand),
+    Audit(Box<AuditArgs>),
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
@@ -141,6 +148,7 @@ pub enum CliCommand {
     /// Show the state of the cluster, and change its members
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    Top(TopArgs),
     Locate(LocateArgs),
     Repair(RepairArgs),
     Health(HealthArgs),
@@ -188,10 +196,13 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Undelete(args) => undelete::run(args, json).await,
         CliCommand::Rewind(args) => rewind::run(args, json).await,
         CliCommand::Lock(args) => lock::run(args, json).await,
+        CliCommand::Apply(args) => apply::run(args, json).await,
+        CliCommand::Export(args) => export::run(args, json).await,
         CliCommand::Import(args) => import::run(*args, json).await,
         CliCommand::Backup(command) => backup::run(command, json).await,
         CliCommand::Restore(args) => restore::run(*args, json).await,
         CliCommand::Replication(command) => replication::run(command, json).await,
+        CliCommand::Audit(args) => audit::run(*args, json).await,
         CliCommand::Key(command) => key::run(command, json).await,
         CliCommand::Secret(command) => secrets::run(command, json).await,
         CliCommand::User(command) => user::run(command, json).await,
@@ -202,6 +213,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Remote(command) => remotes::run(command, json).await,
         CliCommand::Bucket(command) => buckets::run(command, json).await,
         CliCommand::Cluster(command) => cluster::run(command, json).await,
+        CliCommand::Top(args) => top::run(args, json).await,
         CliCommand::Locate(args) => locate::run(args, json).await,
         CliCommand::Repair(args) => repair::run(args, json).await,
         CliCommand::Health(args) => health::run(args, json).await,

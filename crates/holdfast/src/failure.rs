@@ -39,6 +39,8 @@ pub enum Exit {
     Denied = 5,
     /// Done on some nodes. The others could not be reached.
     Partly = 6,
+    /// The cluster differs from a declared file.
+    Differs = 7,
     /// The user stopped waiting; the work goes on. Shells use this code for SIGINT.
     Interrupted = 130,
 }

@@ -25,7 +25,7 @@ async function show() {
   document.title = `${here.title} · Holdfast`;
   mark(here.page, session);
   if (!here.page) {
-    put(main, h("h1", {}, "This page does not exist"), h("p", {}, h("a", { href: "/console/" }, "Go to the buckets")));
+    put(main, h("h1", {}, "This page does not exist"), h("p", {}, h("a", { href: "/console/buckets" }, "Go to the buckets")));
     return;
   }
   const late = setTimeout(() => put(main, skeleton()), 80);

@@ -14,7 +14,9 @@ pub use listen::BindError;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use holdfast_objects::audit_log::AuditWriter;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::jobs::Jobs;
 use holdfast_objects::server::Server;
@@ -25,12 +27,17 @@ use crate::http::tls::{Acceptor, Alpn};
 use crate::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader, TrustedProxies, prometheus};
 use crate::rest::RestApp;
 use crate::s3::S3App;
+use crate::status::watch::WatchState;
 use connection::Protocol;
 use listen::Listener;
+
+/// How long a stop waits for the last write of the usage history, which fails if the other nodes stop, too.
+const USAGE_SAVED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Both ports, open but not served yet.
 pub struct Frontends {
     backend: Arc<Backend>,
+    watch: Arc<WatchState>,
     s3: FrontendPort,
     rest: FrontendPort,
     tls: Option<TlsReloader>,
@@ -73,6 +80,7 @@ impl Frontends {
         };
         let listener = Listener::bind("REST", &config.rest_addresses).await?;
         let rest_app = RestApp::new(&config, Arc::clone(&backend), tls.clone());
+        let watch = Arc::clone(&rest_app.watch);
         let grpc_app = GrpcApp::new(&config, Arc::clone(&backend), Arc::clone(&rest_app.watch));
         let rest = FrontendPort {
             listener,
@@ -81,6 +89,7 @@ impl Frontends {
         };
         Ok(Self {
             backend,
+            watch,
             s3,
             rest,
             tls,
@@ -128,9 +137,12 @@ impl Frontends {
             ));
         }
         let jobs = Jobs::start(&self.backend);
+        let audit = AuditWriter::start(&self.backend);
         shutdown.await;
         drop(jobs);
         self.stopping.request();
         while ports.join_next().await.is_some() {}
+        audit.finish().await;
+        let _ = tokio::time::timeout(USAGE_SAVED_WITHIN, self.watch.usage.save_at_end()).await;
     }
 }

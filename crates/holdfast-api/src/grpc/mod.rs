@@ -63,6 +63,7 @@ const OPEN_MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
 /// The gRPC front end.
 pub(crate) struct GrpcApp {
+    backend: Arc<Backend>,
     routes: Routes,
     verifier: Authenticator,
     body_idle_timeout: Duration,
@@ -79,6 +80,7 @@ impl GrpcApp {
     pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>, watch: Arc<WatchState>) -> Self {
         let verifier = Authenticator::new(&config.for_backend(), Arc::clone(&backend));
         Self {
+            backend: Arc::clone(&backend),
             routes: routes(backend, verifier.clone(), watch),
             verifier,
             body_idle_timeout: config.limits.body_idle_timeout,
@@ -97,8 +99,10 @@ impl GrpcApp {
             request.uri().clone(),
             connection,
         );
+        log_entry.count_load_in(&self.verifier.backend().load);
         let operation = Operation::at(request.uri().path());
         log_entry.note().identify(operation.name, None);
+        log_entry.audit_in(&self.backend, (&request, connection), || operation.audited());
         let (mut response, deadline) = match Deadline::of(request.headers()) {
             Err(problem) => (Status::from(problem).into_http(), None),
             Ok(None) => (self.call(request, operation, connection, &log_entry).await, None),
@@ -114,6 +118,7 @@ impl GrpcApp {
             response.headers_mut().insert("x-request-id", id);
         }
         log_entry.set_status(status::as_http(response.headers()));
+        log_entry.audit_response(response.headers(), response.extensions());
         response.map(|body| {
             let body = match deadline {
                 None => Body::new(body),
@@ -160,7 +165,7 @@ impl GrpcApp {
             // The services of open methods limit each message, and reflection reads any number of messages.
             limit.lift();
         } else {
-            let source = connection.source_of(&head).with_request_id(log_entry.request_id());
+            let source = log_entry.source(connection.source_of(&head));
             let (caller, payload) = self.verifier.verify(&head, source).await?;
             if !matches!(payload, SignedPayload::Unsigned) {
                 return Err(Problem::bad_request(

@@ -1,5 +1,7 @@
 //! The gRPC methods: their names in the log and in metrics, and what must be known before a call.
 
+use crate::http::AuditedRequest;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Operation {
     /// Name in the log and in metrics.
@@ -50,6 +52,22 @@ impl Operation {
             | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => Self::open("Reflection"),
             _ => Self::read("-"),
         }
+    }
+
+    /// How the audit log records a call. Where S3 has the same operation, it gets S3's name.
+    pub(super) fn audited(self) -> Option<AuditedRequest> {
+        let name = match self.name {
+            _ if self.is_open => return None,
+            "Buckets.Create" => "CreateBucket",
+            "Buckets.Delete" => "DeleteBucket",
+            "Objects.Put" => "PutObject",
+            "Objects.Get" => "GetObject",
+            "Objects.Stat" => "HeadObject",
+            "Objects.Delete" => "DeleteObject",
+            "Objects.List" => "ListObjects",
+            _ => "",
+        };
+        Some(AuditedRequest::new("grpc", self.writes, name))
     }
 
     const fn read(name: &'static str) -> Self {

@@ -9,15 +9,21 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_node::cluster::PoolShare;
-use http::{HeaderValue, Method, Response, StatusCode, Uri};
+use holdfast_objects::access::RequestSource;
+use holdfast_objects::audit_record::AuditRecord;
+use holdfast_objects::backend::Backend;
+use holdfast_objects::server::load::{LoadMeter, MeteredRequest, RequestKind, RequestOutcome};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
 
 use super::client_io::ResponseGuard;
+use super::request_audit::{AuditedRequest, RequestAudit, RequestEnd};
+use super::request_kind::{kind_of, outcome_of};
 use super::{ConnectionInfo, status_in_trailers};
 
 /// The target of the access log's lines.
@@ -25,6 +31,8 @@ pub const ACCESS_TARGET: &str = "access";
 
 /// A request may name a longer bucket than any that exists. Its name is cut to this length.
 const BUCKET_BYTES_MAX: usize = 64;
+/// A body adds to the load in steps of this size while it travels, so that a long transfer shows before its end.
+const LOAD_STEP_BYTES: u64 = 1 << 20;
 
 /// Operation, client and target of a request, filled in by the handlers. Travels in the request's
 /// extensions.
@@ -40,6 +48,9 @@ struct RequestInfoFields {
     bytes_in: AtomicU64,
     close: AtomicBool,
     slot: OnceLock<PoolShare>,
+    audit: OnceLock<Box<RequestAudit>>,
+    /// The meter of the load, and for REST the method, which completes the name of the operation.
+    meter: OnceLock<(Arc<LoadMeter>, Option<Method>)>,
 }
 
 impl RequestInfo {
@@ -62,6 +73,17 @@ impl RequestInfo {
             if !text.is_empty() {
                 field.get_or_init(|| text[..text.floor_char_boundary(bytes_max)].into());
             }
+        }
+        self.audit(|record| {
+            self.bucket().unwrap_or_default().clone_into(&mut record.bucket);
+            self.key().unwrap_or_default().clone_into(&mut record.key);
+        });
+    }
+
+    /// Edits the request's audit record, if it has one.
+    pub(crate) fn audit(&self, change: impl FnOnce(&mut AuditRecord)) {
+        if let Some(audit) = self.0.audit.get() {
+            audit.trail.edit(change);
         }
     }
 
@@ -91,8 +113,37 @@ impl RequestInfo {
 
     /// Counts received bytes of the body.
     pub(crate) fn count_in(&self, bytes: usize) {
-        self.0.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
+        let before = self.0.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.count_load(whole_steps(before, bytes as u64), 0, None);
     }
+
+    fn count_load(&self, bytes_in: u64, bytes_out: u64, end: Option<(RequestKind, RequestOutcome, Duration)>) {
+        if end.is_none() && bytes_in + bytes_out == 0 {
+            return;
+        }
+        let Some(((meter, rest_method), bucket)) = self.0.meter.get().zip(self.bucket()) else {
+            return;
+        };
+        let operation = self.0.operation.get().map_or("-", String::as_str);
+        let operation: &[&str] = match rest_method {
+            Some(method) => &["REST ", method.as_str(), " ", operation],
+            None => &[operation],
+        };
+        meter.count(&MeteredRequest {
+            bucket,
+            object: self.key(),
+            principal: self.0.principal.get().map(String::as_str),
+            operation,
+            bytes_in,
+            bytes_out,
+            end,
+        });
+    }
+}
+
+/// The bytes of the steps that `added` bytes complete.
+const fn whole_steps(before: u64, added: u64) -> u64 {
+    (before % LOAD_STEP_BYTES + added) / LOAD_STEP_BYTES * LOAD_STEP_BYTES
 }
 
 /// A request in progress. Dropping it writes the log line.
@@ -134,6 +185,37 @@ impl AccessLogEntry {
         }
     }
 
+    /// Has the request counted in this meter, if it turns out to name a bucket.
+    pub(crate) fn count_load_in(&self, meter: &Arc<LoadMeter>) {
+        let rest_method = (self.front_end == "rest").then(|| self.method.clone());
+        let _ = self.note.0.meter.set((Arc::clone(meter), rest_method));
+    }
+
+    /// Has the request recorded, if the audit log or the access log of a bucket is on. Call it before any handler.
+    pub(crate) fn audit_in<B>(
+        &self,
+        backend: &Arc<Backend>,
+        (request, connection): (&Request<B>, &ConnectionInfo),
+        describe: impl FnOnce() -> Option<AuditedRequest>,
+    ) {
+        if let Some(audit) = RequestAudit::begin(backend, request, (connection, &self.request_id), describe) {
+            let _ = self.note.0.audit.set(audit);
+        }
+    }
+
+    /// Ties a source to this request, for events and the audit log.
+    pub(crate) fn source(&self, source: RequestSource) -> RequestSource {
+        let trail = self.note.0.audit.get().map(|audit| Arc::clone(&audit.trail));
+        source.with_request_id(&self.request_id).with_trail(trail)
+    }
+
+    /// Takes the version and the error code from the head of the response.
+    pub(crate) fn audit_response(&self, headers: &HeaderMap, extensions: &Extensions) {
+        if let Some(audit) = self.note.0.audit.get() {
+            audit.read_response(headers, extensions.get());
+        }
+    }
+
     pub(crate) fn request_id(&self) -> &str {
         &self.request_id
     }
@@ -158,6 +240,7 @@ impl AccessLogEntry {
             response.headers_mut().insert(http::header::CONNECTION, close);
         }
         self.set_status(response.status());
+        self.audit_response(response.headers(), response.extensions());
         response.map(|body| MeteredBody::new(body, self))
     }
 }
@@ -174,6 +257,29 @@ impl Drop for AccessLogEntry {
             bytes_out: self.bytes_out,
             took,
         });
+        let kind = kind_of(
+            self.front_end,
+            operation,
+            &self.method,
+            self.uri.path(),
+            self.note.key().is_some(),
+        );
+        self.note.count_load(
+            self.note.0.bytes_in.load(Ordering::Relaxed) % LOAD_STEP_BYTES,
+            self.bytes_out % LOAD_STEP_BYTES,
+            Some((kind, outcome_of(self.status), took)),
+        );
+        if let Some(audit) = self.note.0.audit.get() {
+            audit.finish(&RequestEnd {
+                method: &self.method,
+                uri: &self.uri,
+                operation,
+                status: self.status.as_u16(),
+                bytes_in: self.note.0.bytes_in.load(Ordering::Relaxed),
+                bytes_out: self.bytes_out,
+                total_ms: took.as_millis() as u64,
+            });
+        }
         tracing::info!(
             target: ACCESS_TARGET,
             front_end = self.front_end,
@@ -216,7 +322,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
         let frame = std::task::ready!(Pin::new(&mut this.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => {
-                this.log_entry.bytes_out += frame.data_ref().map_or(0, |data| data.remaining() as u64);
+                let bytes = frame.data_ref().map_or(0, |data| data.remaining() as u64);
+                let steps = whole_steps(this.log_entry.bytes_out, bytes);
+                this.log_entry.note.count_load(0, steps, None);
+                this.log_entry.bytes_out += bytes;
                 this.log_entry.whole = this.body.is_end_stream();
                 // gRPC reports its status after the body.
                 if let Some(status) = frame.trailers_ref().and_then(status_in_trailers) {

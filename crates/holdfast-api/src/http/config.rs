@@ -46,6 +46,8 @@ pub struct ApiConfig {
     pub master_key_file: Option<PathBuf>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
+    /// The length of a day in the usage history. Only tests shorten it.
+    pub usage_day_ms: u64,
     /// Limits for clients.
     pub limits: ApiLimits,
 }
@@ -88,6 +90,7 @@ impl ApiConfig {
             root_key_id: self.root_key_id.clone(),
             master_key_file: self.master_key_file.clone(),
             lifecycle_day_ms: self.lifecycle_day_ms,
+            usage_day_ms: self.usage_day_ms,
             requests_max: self.limits.connections_max,
             body_idle_timeout: self.limits.body_idle_timeout,
             recheck_interval: self.limits.recheck_interval,
@@ -133,6 +136,7 @@ impl Default for ApiConfig {
             secrets_without_tls: None,
             master_key_file: None,
             lifecycle_day_ms: backend.lifecycle_day_ms,
+            usage_day_ms: backend.usage_day_ms,
             root_key_id: None,
             session_key: None,
             presigned_v2: true,

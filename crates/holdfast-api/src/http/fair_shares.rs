@@ -17,6 +17,8 @@ use super::RequestInfo;
 impl RequestInfo {
     /// Takes one of the tenant's slots, until the response has been sent.
     pub(crate) fn take_slot(&self, fairness: &Fairness, caller: &Caller) -> Result<(), ReadFault> {
+        // Every front end calls this as soon as it knows the client.
+        caller.source.audit_client(caller);
         self.occupy(fairness.request_slot(caller.tenant()))
     }
 

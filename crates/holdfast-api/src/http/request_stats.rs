@@ -19,7 +19,7 @@ static TOOK: [AtomicU64; BUCKETS] = [const { AtomicU64::new(0) }; BUCKETS];
 
 /// Operations that are not counted in the histogram: they last as long as somebody listens, or
 /// nobody waits for them.
-const UNTIMED: [&str; 4] = ["events", "stream", "console", "-"];
+const UNTIMED: [&str; 6] = ["events", "stream", "top", "overview", "console", "-"];
 
 /// A finished request.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,7 @@
 //! Reads and changes the policy and the public access block of a bucket.
 
+use holdfast_objects::buckets::ownership::set_public_access_block;
 use holdfast_objects::buckets::policy::set_bucket_policy;
-use holdfast_objects::error::OperationError;
 use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::operation::Unset;
 use holdfast_s3::operation::access::AccessOperation;
@@ -34,10 +34,7 @@ impl Call {
                 None => missing(ErrorCode::NoSuchPublicAccessBlockConfiguration, "public access block"),
             },
             (AccessOperation::SetBlock(block), _) => {
-                let change = backend
-                    .client
-                    .change_bucket_access(bucket, |access| access.public_access_block = block.map(|block| block.0));
-                change.await.map_err(OperationError::Write)?;
+                set_public_access_block(backend, bucket, block).await?;
                 Ok(empty(if block.is_some() {
                     StatusCode::OK
                 } else {

@@ -57,7 +57,9 @@ impl Call {
                     ownership => Ok(acls::ownership(ownership)),
                 };
             }
-            AclOperation::SetAcl(acl) if key.is_empty() => set_bucket_acl(&self.app.backend, bucket, acl).await?,
+            AclOperation::SetAcl(acl) if key.is_empty() => {
+                set_bucket_acl(&self.app.backend, bucket, acl).await.map(drop)?
+            }
             AclOperation::SetAcl(acl) => object.set_acl(&self.caller, acl).await.map(drop)?,
             &AclOperation::SetOwnership(ownership) => {
                 set_object_ownership(&self.app.backend, bucket, ownership, false).await?;

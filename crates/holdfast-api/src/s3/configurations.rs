@@ -1,9 +1,11 @@
 //! Reads and changes the configurations of a bucket, and finds the CORS rules for a request.
 
+use holdfast_objects::audit_log::bucket_logs::change_logging;
 use holdfast_objects::events::rules::prepare_event_rules;
 use holdfast_objects::replication::rules::change_replication;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::cors::CorsRules;
+use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::configurations::ConfigurationOperation;
@@ -37,6 +39,8 @@ impl Call {
         };
         if kind.name == REPLICATION.name {
             change_replication(backend, &self.caller, bucket, document.as_deref()).await?;
+        } else if kind.name == LOGGING.name {
+            change_logging(backend, &self.caller, bucket, document.as_deref()).await?;
         } else {
             backend.set_configuration(bucket, kind, document.as_deref()).await?;
         }

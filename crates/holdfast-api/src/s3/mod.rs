@@ -48,7 +48,7 @@ use http::{HeaderMap, Method, Request, Response, Uri};
 use http_body::Body as _;
 use hyper::body::Incoming;
 
-use crate::http::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, answer_costly};
+use crate::http::{AccessLogEntry, ApiConfig, AuditedRequest, ConnectionInfo, MeteredBody, OtherPort, RequestBody, answer_costly};
 use admission::{Arrival, ParsedRequest, stranger};
 use dispatch::Call;
 use memory_budget::MemoryBudget;
@@ -103,14 +103,18 @@ impl S3App {
         connection: &ConnectionInfo,
     ) -> Response<MeteredBody<Body>> {
         let redirect = self.rest_port.redirect_browser(&request);
-        let (head, body) = request.into_parts();
         let log = AccessLogEntry::open(
             "s3",
             request_id::next_log_id(),
-            head.method.clone(),
-            head.uri.clone(),
+            request.method().clone(),
+            request.uri().clone(),
             connection,
         );
+        log.audit_in(&self.backend, (&request, connection), || {
+            Some(AuditedRequest::new("s3", !request.method().is_safe(), ""))
+        });
+        let (head, body) = request.into_parts();
+        log.count_load_in(&self.backend.load);
         let website = self.website_hosts.bucket_of(&head);
         if let Some(redirect) = redirect.filter(|_| website.is_none()) {
             return log.into_response(redirect);
@@ -121,7 +125,7 @@ impl S3App {
         let body = RequestBody::new(body, log.note().clone(), held_back, self.backend.body_idle_timeout);
         let source = connection.source_of(&head);
         let host = UnlistedHost::of(&head, &self.endpoint, &self.own_names).filter(|_| website.is_none());
-        let source = source.with_request_id(log.request_id());
+        let source = log.source(source);
         // These futures are boxed, because each future is copied into the one that awaits it, at every level.
         let cors = if cors::applies_to(&head) && (website.is_some() || !self.is_for_service(&head)) {
             Some(Box::pin(self.cors_headers(&head, website.as_deref())).await)
@@ -144,6 +148,7 @@ impl S3App {
             }
         };
         let mut response = answer.unwrap_or_else(|error| {
+            log.note().audit(|record| error.code.name().clone_into(&mut record.error));
             let response = match website {
                 Some(_) => error_page(&error, log.request_id()),
                 None => response::error(&error, log.path(), log.request_id()),
@@ -245,7 +250,14 @@ impl S3App {
         // condition held.
         let is_copy = matches!(operation, S3Operation::CopyObject(..) | S3Operation::UploadPartCopy(..));
         if is_copy && !operation.is_conditional_write() {
-            let copy = Box::pin(async move { call.run(operation, body).await });
+            let copy = Box::pin(async move {
+                let copied = call.run(operation, body).await;
+                // The response may have begun with 200 by now.
+                copied.inspect_err(|error| {
+                    let outcome = (error.code.status().as_u16(), error.code.name().to_owned());
+                    (call.caller.source).audit(|record| (record.status, record.error) = outcome);
+                })
+            });
             return long_copy::respond(copy, log.path().to_owned(), log.request_id().to_owned()).await;
         }
         if is_costly(&operation) || data_check::asks_for_data_check(&call.request.head) {

@@ -38,6 +38,7 @@ impl S3App {
         }
         let answer = self.try_sts(head, source, body, log).await;
         answer
+            .inspect_err(|error| log.note().audit(|record| error.code.name().clone_into(&mut record.error)))
             .unwrap_or_else(|error| response::error(&error, log.request_id()))
             .map(Body::from)
     }
@@ -55,6 +56,7 @@ impl S3App {
             .map_err(|_| ValidationError.because("The form must arrive whole, and may have 64 KiB."))?;
         let request = StsRequest::parse(head, &body)?;
         log.note().identify(request.action_name, None);
+        source.audit(|record| record.subject = format!("{:.256}", request.role.as_deref().unwrap_or_default()));
         let wanted = WantedKey {
             role: request.role.as_deref(),
             name: &request.session_name,
@@ -77,9 +79,10 @@ impl S3App {
             let signature = StsRequest::signature(head, &body, unix_ms() / 1000)?;
             let (caller, _) = self
                 .authenticator
-                .signer(&signature, Some(request.action_name), source)
+                .signer(&signature, Some(request.action_name), source.clone())
                 .await?;
             log.note().identify(request.action_name, Some(caller.principal.clone()));
+            source.audit_client(&caller);
             if request.action == StsAction::GetCallerIdentity {
                 return Ok(response::caller_identity(&identity(&caller), log.request_id()));
             }
@@ -91,6 +94,7 @@ impl S3App {
         }
         let (key, holder) = self.authenticator.issue(token).await?;
         log.note().identify(request.action_name, Some(holder.principal.clone()));
+        source.audit_client(&holder);
         let web = web.as_ref().map(|who| {
             [
                 &who.provider.config.issuer,

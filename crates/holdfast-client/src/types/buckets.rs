@@ -1,6 +1,7 @@
 //! Buckets: their settings, owners, policies and configurations.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -79,6 +80,17 @@ pub struct BucketJson {
     pub versions: VersioningJson,
 }
 
+/// The settings that a bucket gets at its creation. `None` is the default.
+#[derive(Default, Debug, Serialize)]
+pub struct NewBucket {
+    pub n: Option<u8>,
+    pub r: Option<u8>,
+    pub w: Option<u8>,
+    pub conflict: Option<ConflictJson>,
+    pub sloppy: Option<bool>,
+    pub mode: Option<BucketMode>,
+}
+
 /// All buckets
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -153,6 +165,14 @@ pub struct OwnershipAnswer {
     pub status: Success,
     #[serde(flatten)]
     pub ownership: OwnershipJson,
+    /// What the bucket's ACL grants to others than its owner. Only a read has it, if the client may see it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub acl: Option<BTreeMap<String, Vec<String>>>,
+    /// The switches of its public access block that are on. Only a read has it, if the client may see it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub public_access_block: Option<Vec<String>>,
 }
 
 /// Exactly one of the fields
@@ -171,6 +191,13 @@ pub struct OwnershipChange {
     /// token or the root key
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsigned_writes: Option<bool>,
+    /// For each of `read`, `write`, `read_acp`, `write_acp` and `full_control`: users, `group:AllUsers` or
+    /// `group:AuthenticatedUsers`. The owner keeps full control
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acl: Option<BTreeMap<String, Vec<String>>>,
+    /// Any of `BlockPublicAcls`, `IgnorePublicAcls`, `BlockPublicPolicy` and `RestrictPublicBuckets`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public_access_block: Option<Vec<String>>,
 }
 
 /// What a new bucket gets unless its creator says otherwise

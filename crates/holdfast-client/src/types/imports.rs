@@ -30,6 +30,10 @@ pub struct RemoteSummary {
     pub url: String,
     pub region: String,
     pub access_key_id: String,
+    /// The authority of the store's certificate, in PEM. Absent: those of each node's system
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub ca: Option<String>,
 }
 
 /// All remotes, or the one that was set

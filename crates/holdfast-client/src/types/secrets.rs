@@ -1,8 +1,10 @@
 //! The secrets of the cluster, and its named encryption keys.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use super::status::Success;
 
@@ -45,6 +47,43 @@ pub struct SecretSummary {
 pub struct SecretList {
     pub status: Success,
     pub secrets: Vec<SecretSummary>,
+}
+
+/// Salted hashes of the secrets that no route returns
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SecretFingerprints {
+    pub status: Success,
+    pub salt: String,
+    /// By names such as `keys/ID/secret` and `webhooks/NAME/token`: in hex, the SHA-256 of the salt, the name and the
+    /// secret, with a line feed between them
+    pub fingerprints: BTreeMap<String, String>,
+}
+
+impl SecretFingerprints {
+    pub const fn new(salt: String) -> Self {
+        Self {
+            status: Success::Success,
+            salt,
+            fingerprints: BTreeMap::new(),
+        }
+    }
+
+    /// A secret that is not set gets no fingerprint.
+    pub fn add(&mut self, name: String, secret: Option<&str>) {
+        let fingerprint = secret.map(|secret| self.fingerprint(&name, secret));
+        self.fingerprints
+            .extend(fingerprint.map(|fingerprint| (name, fingerprint)));
+    }
+
+    pub fn matches(&self, name: &str, secret: &str) -> bool {
+        self.fingerprints.get(name) == Some(&self.fingerprint(name, secret))
+    }
+
+    fn fingerprint(&self, name: &str, secret: &str) -> String {
+        let hash = Sha256::digest([&self.salt, name, secret].join("\n"));
+        hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
 }
 
 /// A secret after its replacement

@@ -35,6 +35,10 @@ pub struct WebhookSummary {
     pub arn: String,
     /// Scheme, host and port of its URL
     pub origin: String,
+    /// The authority of the receiver's certificate, in PEM. Absent: those of each node's system
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
+    pub ca: Option<String>,
     /// Events in its queue. Counting stops at 1,000
     pub waiting: usize,
     /// Counting has stopped

@@ -48,6 +48,8 @@ pub fn finding_kinds() -> Object {
         "catching_up",
         "writes_waiting",
         "events_waiting",
+        "audit_failing",
+        "audit_dropped",
         "replication_behind",
         "import_stalled",
         "restore_unfinished",

@@ -68,10 +68,13 @@ impl Authenticator {
         }
         if s3_operation == Some("GetObject") && signature.key_id.starts_with(link_keys::KEY_ID_PREFIX) {
             let ended = || ErrorCode::AccessDenied.because("This link was changed or taken back. Ask for a new one.");
+            source.audit(|record| record.detail = "through a share link".to_owned());
             // The box keeps this rarely used future from enlarging the future of every request.
             return Ok(Box::pin(self.sharer(signature, source)).await?.ok_or_else(ended)?);
         }
         let key = self.backend.client.access_key(&signature.key_id).await?;
+        // An unknown id is not recorded, because it may be a secret that was pasted into the wrong field.
+        source.audit(|record| record.claimed_key = key.as_ref().map(|key| key.id.clone()).unwrap_or_default());
         // Disabled, expired, deleted and unknown keys get one error, so nobody learns which ids existed.
         let key = key.filter(|key| key.is_active(unix_ms() / 1000)).ok_or_else(|| {
             ErrorCode::InvalidAccessKeyId

@@ -21,6 +21,7 @@ use http::{HeaderMap, HeaderValue};
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
 use crate::attributes::{Attributes, s3_lock};
+use crate::audit::RequestTrail;
 use crate::error::{BackendResult, OperationError};
 use crate::version_names::is_possible;
 
@@ -61,7 +62,9 @@ pub struct RequestSource {
     /// The id in the response and in the access log. It is kept as a number to avoid an allocation.
     request_id: Option<u64>,
     tls_version: Option<&'static str>,
-    signature: Option<SignatureFacts>,
+    pub(super) signature: Option<SignatureFacts>,
+    /// `None` unless the request may be recorded in the audit log.
+    pub(super) trail: Option<Arc<RequestTrail>>,
     content_sha256: Option<HeaderValue>,
     steps: RequestSteps,
 }
@@ -100,6 +103,10 @@ impl RequestSource {
     pub fn with_request_id(self, id: &str) -> Self {
         let request_id = u64::from_str_radix(id, 16).ok();
         Self { request_id, ..self }
+    }
+
+    pub fn with_trail(self, trail: Option<Arc<RequestTrail>>) -> Self {
+        Self { trail, ..self }
     }
 
     pub fn request_id(&self) -> Option<String> {

@@ -2,10 +2,12 @@
 //!
 //! An [`Authenticator`] turns credentials into a [`Caller`]. `rights.rs` judges what a caller wants to do
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
+//! `audited.rs` tells the audit log who the client is, and which keys it has touched.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
 
 mod admin_token;
 mod admission;
+pub(crate) mod audited;
 pub mod authentication;
 mod caller;
 mod filled_buckets;

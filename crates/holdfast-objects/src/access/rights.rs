@@ -21,6 +21,7 @@ use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
 
+use super::audited::AuditedKey;
 use super::filled_buckets::require_open;
 use super::strangers::is_for_strangers;
 use super::{Caller, WantedAction};
@@ -176,12 +177,18 @@ impl Backend {
         keys: &[(&str, Option<&VersionName>, &WriteConditions)],
     ) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
         let bucket = self.unjudged_bucket(caller, name).await?;
+        let audit_refusal = |bucket: Option<&Bucket>, (key, version): (&str, Option<&VersionName>), error: &_| {
+            if let Some(bucket) = bucket {
+                AuditedKey::deletion(bucket, key, version).record(self, caller, Err(error));
+            }
+        };
         let (mut judged, mut resumed) = (Vec::with_capacity(keys.len()), Instant::now());
         for &(key, version, conditions) in keys {
             let version = version.filter(|name| is_possible(name, bucket.as_deref()));
             let wanted = WantedAction { key, ..wanted }.at(version).with_conditions(conditions);
             let ruling = self.authorize(caller, name, bucket.as_deref(), wanted);
-            if ruling.is_err() {
+            if let Err(refusal) = &ruling {
+                audit_refusal(bucket.as_deref(), (key, version), refusal);
                 // Refusals cost about as much as deletions, because the answer explains each.
                 self.fairness.costly.charge_writes(caller.tenant(), 1);
             }
@@ -199,11 +206,12 @@ impl Backend {
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
         require_open(&bucket, wanted)?;
         let mut confined = Vec::with_capacity(keys.len());
-        for (ruling, (key, ..)) in judged.into_iter().zip(keys) {
+        for (ruling, &(key, version, _)) in judged.into_iter().zip(keys) {
             let bucket = &bucket;
             confined.push(async move {
-                self.confine(ruling?, caller, bucket, WantedAction { key, ..wanted })
-                    .await
+                let wanted = WantedAction { key, ..wanted };
+                let confined = self.confine(ruling?, caller, bucket, wanted).await;
+                confined.inspect_err(|refusal| audit_refusal(Some(bucket), (key, version), refusal))
             });
         }
         let judged = stream::iter(confined).buffered(OWNER_READS_MAX).collect().await;

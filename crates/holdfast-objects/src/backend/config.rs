@@ -16,6 +16,8 @@ pub struct BackendConfig {
     pub master_key_file: Option<PathBuf>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
+    /// The length of a day in the usage history. Only tests shorten it.
+    pub usage_day_ms: u64,
     /// Most concurrent requests of all tenants together.
     pub requests_max: usize,
     /// How long a client may pause while it sends a body.
@@ -33,6 +35,7 @@ impl Default for BackendConfig {
             root_key_id: None,
             master_key_file: None,
             lifecycle_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
+            usage_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
             requests_max: 4096,
             body_idle_timeout: Duration::from_secs(30),
             recheck_interval: Duration::from_secs(60),

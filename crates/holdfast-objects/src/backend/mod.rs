@@ -3,8 +3,9 @@
 //! This module only holds that state: `config.rs` the settings, `configuration_cache.rs`, `policy_cache.rs` and
 //! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, `import_activity.rs` the copies
 //! of imports, `replication_activity.rs` the figures of replication, and `usage_meters.rs` the meters of quotas.
-//! The modules above it have the logic.
+//! `audit_buffer.rs` has the audit records that are not stored yet. The modules above it have the logic.
 
+mod audit_buffer;
 mod config;
 mod configuration_cache;
 mod import_activity;
@@ -34,14 +35,18 @@ use crate::fairness::Fairness;
 use crate::lost_objects::LostObjects;
 use crate::oidc::discovery::MetadataCache;
 use crate::server::conditions::MemberConditions;
+use crate::server::load::LoadMeter;
 use crate::server::samples::RequestSamples;
 use crate::server::{NodeControl, NotReady, PreferenceLists, Server, SharedReadiness};
+use audit_buffer::AuditBuffer;
 use configuration_cache::ConfigurationCache;
 use policy_cache::PolicyCache;
 use remote_clients::RemoteClients;
 use upload_cache::{EncryptedUploads, UploadHeaders};
 use usage_meters::UsageMeters;
 
+pub use audit_buffer::AccessDetails;
+pub(crate) use audit_buffer::{AuditCertainty, AuditEntry, AuditIntake};
 pub use config::BackendConfig;
 pub use import_activity::{ImportActivity, RunningImport};
 pub(crate) use replication_activity::ReplicationCoverage;
@@ -55,8 +60,10 @@ pub struct Backend {
     pub body_idle_timeout: Duration,
     pub fairness: Fairness,
     pub samples: RequestSamples,
+    pub load: Arc<LoadMeter>,
     /// What is wrong on this member, for the status of every node.
     pub conditions: MemberConditions,
+    pub(crate) audit_buffer: AuditBuffer,
     pub(crate) configurations: ConfigurationCache,
     pub providers: MetadataCache,
     readiness: SharedReadiness,
@@ -66,6 +73,7 @@ pub struct Backend {
     cluster_id: OnceLock<String>,
     pub region: String,
     pub lifecycle_day_ms: u64,
+    pub(crate) usage_day_ms: u64,
     pub keyring: Arc<EncryptionKeys>,
     pub lost: LostObjects,
     pub imports: ImportActivity<Self>,
@@ -90,15 +98,18 @@ impl Backend {
             imports: ImportActivity::default(),
             replication: ReplicationActivity::default(),
             replica_contacts: Mutex::default(),
+            load: Arc::new(LoadMeter::new(server.client().clone())),
             server: Box::new(server),
             body_idle_timeout: config.body_idle_timeout,
             fairness: Fairness::new(config.requests_max),
             region: config.region.clone(),
             lifecycle_day_ms: config.lifecycle_day_ms,
+            usage_day_ms: config.usage_day_ms,
             encrypted_uploads: EncryptedUploads::default(),
             usage_meters: UsageMeters::default(),
             samples: RequestSamples::new(),
             conditions: MemberConditions::default(),
+            audit_buffer: AuditBuffer::default(),
             configurations: ConfigurationCache::default(),
             providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),

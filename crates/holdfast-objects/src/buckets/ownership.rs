@@ -12,6 +12,7 @@ use holdfast_s3::error::ErrorCode::{
     AccessControlListNotSupported, BucketAlreadyOwnedByYou, InvalidArgument, InvalidBucketAclWithObjectOwnership,
 };
 use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, RequestedAcl};
+use holdfast_s3::policy::public_access::PublicAccessBlock;
 use http::HeaderMap;
 use tracing::warn;
 
@@ -270,7 +271,11 @@ pub async fn set_object_ownership(
     Ok(access)
 }
 
-pub async fn set_bucket_acl(backend: &Backend, bucket: &Bucket, requested: &RequestedAcl) -> BackendResult<()> {
+pub async fn set_bucket_acl(
+    backend: &Backend,
+    bucket: &Bucket,
+    requested: &RequestedAcl,
+) -> BackendResult<BucketAccess> {
     let acl = requested.resolve(Grantee::BucketOwner, backend.owner_id(&bucket.access.ownership))?;
     check_acl(backend, &bucket.access, &acl).await?;
     let change = |access: &mut BucketAccess| {
@@ -278,7 +283,8 @@ pub async fn set_bucket_acl(backend: &Backend, bucket: &Bucket, requested: &Requ
             access.ownership.acl = acl.stored_for_bucket().map(Arc::from);
         }
     };
-    admit(&backend.client.change_bucket_access(bucket, change).await?, &acl)?;
+    let access = backend.client.change_bucket_access(bucket, change).await?;
+    admit(&access, &acl)?;
     if acl.is_public() {
         warn!(
             bucket = bucket.name,
@@ -288,7 +294,17 @@ pub async fn set_bucket_acl(backend: &Backend, bucket: &Bucket, requested: &Requ
     if acl.allows(Caller::default().as_grantee(bucket), AclPermission::Write) {
         log_if_closed(bucket);
     }
-    Ok(())
+    Ok(access)
+}
+
+/// `None` removes the block.
+pub async fn set_public_access_block(
+    backend: &Backend,
+    bucket: &Bucket,
+    block: Option<PublicAccessBlock>,
+) -> BackendResult<BucketAccess> {
+    let change = |access: &mut BucketAccess| access.public_access_block = block.map(|block| block.0);
+    Ok(backend.client.change_bucket_access(bucket, change).await?)
 }
 
 pub(crate) fn refuse_public_acl(acl: &Acl, access: &BucketAccess) -> BackendResult<()> {

@@ -12,11 +12,13 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
+use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::{AnyConfiguration, BucketConfiguration, ConfigurationKind};
 use holdfast_s3::limits::CONFIGURATION_BYTES_MAX;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::names::check_bucket_name;
 
+use crate::audit::setting::AuditSetting;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
@@ -63,6 +65,10 @@ impl Backend {
             self.client
                 .change_bucket(bucket, |row| row.access.features |= feature as u8)
                 .await?;
+        }
+        if kind.name == LOGGING.name && document.is_some() {
+            // Requests look for a bucket's access log only once the cluster's setting says that there are any.
+            Box::pin(AuditSetting::change(self, |setting| setting.bucket_logs = true)).await?;
         }
         let replaces_rules = kind.name == LIFECYCLE.name && self.configuration_document(bucket, kind).await?.is_some();
         let name = bucket_setting_name(bucket.settings.id, kind.name);

@@ -117,10 +117,14 @@ impl Webhook {
 
 impl WebhookSender {
     pub async fn send(&self, message: String) -> Result<(), WebhookError> {
+        self.send_as("application/json", message).await
+    }
+
+    pub(crate) async fn send_as(&self, content_type: &str, message: String) -> Result<(), WebhookError> {
         let mut request = self
             .http
             .post(&self.webhook.url)
-            .header(CONTENT_TYPE, "application/json")
+            .header(CONTENT_TYPE, content_type)
             .body(message);
         if let Some(token) = &self.webhook.token {
             request = request.bearer_auth(token);

@@ -5,12 +5,15 @@ use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::types::ids::{Tick, VersionId};
-use holdfast_core::types::import::{ImportedValue, ImportedVersion};
+use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{PutValue, WriteFault};
+use holdfast_s3::model::versions::VersionName;
 
+use crate::audit_record::AuditRecord;
 use crate::error::{BackendResult, OperationError};
-use crate::records::{RecordRef, WriteOptions};
+use crate::records::{RecordRef, WriteOptions, is_shown};
+use crate::version_names::{own_name, stored_name};
 
 /// A put can overwrite the null version, so that one cannot be locked (rule V8).
 pub(crate) const fn can_lock(bucket: &Bucket, version: VersionId) -> bool {
@@ -29,13 +32,34 @@ impl RecordRef<'_> {
         date_ms: u64,
         value: ImportedValue,
     ) -> BackendResult<()> {
+        let (operation, headers) = match &value {
+            ImportedValue::Object { headers, .. } => ("PutObject", &headers[..]),
+            ImportedValue::Marker { headers } => ("DeleteObject", &headers[..]),
+            ImportedValue::Deletion => ("DeleteObject", &[][..]),
+        };
+        let name = stored_name(version, headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let imported = PutValue::Imported(Box::new(ImportedVersion {
             version,
             tick,
             date_ms,
             value,
         }));
-        self.write(imported, WriteOptions::default()).await.map(drop)
+        self.write(imported, WriteOptions::default()).await?;
+        self.audit_copy(operation, &name);
+        Ok(())
+    }
+
+    fn audit_copy(self, operation: &str, version: &VersionName) {
+        let job = match self.bucket.settings.import {
+            ImportState::Restoring => "restore",
+            ImportState::Replica | ImportState::Promoted => "replication",
+            _ => "import",
+        };
+        self.backend.audit_job(Some(self.bucket), None, || AuditRecord {
+            key: self.key.to_owned(),
+            version: if is_shown(self.bucket, version) { version.to_string() } else { String::new() },
+            ..AuditRecord::of_job(job, operation)
+        });
     }
 
     /// Returns false if the sibling is gone.
@@ -61,8 +85,10 @@ impl RecordRef<'_> {
             by_import: true,
         };
         match self.write(removal, WriteOptions::default()).await {
-            Err(error) if is_locked(&error) => Ok(false),
-            written => written.map(|_| true),
-        }
+            Err(error) if is_locked(&error) => return Ok(false),
+            written => written?,
+        };
+        self.audit_copy("DeleteObject", &own_name(version));
+        Ok(true)
     }
 }

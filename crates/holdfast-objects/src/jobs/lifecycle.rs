@@ -18,7 +18,6 @@ use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::request::UploadInfo;
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use metrics::{counter, describe_counter};
@@ -27,6 +26,7 @@ use tracing::{info, warn};
 use super::await_registry;
 use super::runner::Job;
 use super::version_walk::VersionWalk;
+use crate::access::audited::AuditedKey;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_uploads, page_of_versions};
@@ -129,9 +129,7 @@ impl Job for Lifecycle {
 
     /// The clock counts only while a majority is up and does not contradict it.
     fn clock_ms(&self) -> Option<u64> {
-        let view = self.0.server.view();
-        let up = view.members.iter().filter(|member| member.up).count();
-        (view.clock_off_ms.is_none() && 2 * up > view.members.len()).then(unix_ms)
+        super::trusted_clock_ms(&self.0)
     }
 
     fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> Pass {
@@ -209,6 +207,15 @@ impl Pass {
                 .object(&self.plan.bucket, &upload.key)
                 .abort_upload(upload.id)
                 .await;
+            if aborted.is_ok() {
+                let audited = AuditedKey {
+                    operation: "AbortMultipartUpload",
+                    bucket: &self.plan.bucket,
+                    key: &upload.key,
+                    version: None,
+                };
+                audited.record_job(backend, "lifecycle", Some("S3.DELETE.UPLOAD"));
+            }
             self.note(aborted.map(|()| true));
         } else if let Some(after) = self.after_upload.take().filter(|_| rules.aborts_uploads()) {
             self.list_uploads(backend, &rules, after).await?;

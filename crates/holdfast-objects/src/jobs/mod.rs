@@ -1,13 +1,14 @@
 //! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, importing
 //! and replicating buckets, and moving tags and ACLs to their objects.
 //!
-//! `attribute_move.rs`, `import.rs`, `lifecycle.rs`, `replication.rs`,
+//! `attribute_move.rs`, `audit.rs`, `import.rs`, `lifecycle.rs`, `replication.rs`,
 //! `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and
 //! `lost_objects.rs` implement `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
 //! nodes that are up. While nodes disagree on who is up, two may do the same work. That repeats a deletion or an
 //! event, and loses nothing.
 
 mod attribute_move;
+mod audit;
 mod delivery;
 mod event_conditions;
 mod event_lanes;
@@ -21,11 +22,13 @@ mod version_walk;
 use std::sync::Arc;
 
 use holdfast_core::registry::Registry;
+use holdfast_node::clock::unix_ms;
 use tokio::task::JoinSet;
 use tracing::debug;
 
 use crate::backend::Backend;
 use attribute_move::{AttributeMove, watch_gateways};
+use audit::{AuditDelivery, AuditExpiry};
 use delivery::EventDelivery;
 use import::Imports;
 use lifecycle::Lifecycle;
@@ -59,6 +62,8 @@ impl Jobs {
             jobs.runners.spawn(watch_gateways(Arc::clone(backend)));
         }
         jobs.spawn(backend, EventDelivery::new(backend));
+        jobs.spawn(backend, AuditDelivery(Arc::clone(backend)));
+        jobs.spawn(backend, AuditExpiry(Arc::clone(backend)));
         jobs.spawn(backend, Imports(Arc::clone(backend)));
         jobs.spawn(backend, Replications::new(backend));
         jobs.spawn(backend, MarkReview(Arc::clone(backend)));
@@ -86,6 +91,13 @@ fn is_mine(backend: &Backend, work: &str) -> bool {
     let view = backend.server.view();
     let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
     up.max_by_key(|node| <[u8; 32]>::from(blake3::hash(format!("{node} {work}").as_bytes()))) == Some(view.node)
+}
+
+/// The time in Unix milliseconds, if a majority is up and agrees with it. Jobs that delete by age need that.
+fn trusted_clock_ms(backend: &Backend) -> Option<u64> {
+    let view = backend.server.view();
+    let up = view.members.iter().filter(|member| member.up).count();
+    (view.clock_off_ms.is_none() && 2 * up > view.members.len()).then(unix_ms)
 }
 
 /// Resolves when this node's copy of the registry satisfies the condition.

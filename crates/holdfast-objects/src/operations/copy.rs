@@ -27,8 +27,10 @@ use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 use http_body_util::BodyDataStream;
 
 use super::{CommittedObject, FoundObject, ObjectRef};
+use crate::access::audited::AuditedKey;
 use crate::access::{Caller, WantedAction};
 use crate::attributes::{self, StoredHeaders};
+use crate::audit_record::COPY_SOURCE;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::IncomingBody;
@@ -151,6 +153,7 @@ impl<'a> SourceObject<'a> {
             expected_owner: from.expected_owner.as_deref(),
             ..WantedAction::get(&from.key).at(from.version.as_ref())
         };
+        (caller.source).audit(|record| record.copy_source = format!("{:.64}/{}", from.bucket, from.key));
         let encryption = from.encryption.as_ref();
         let (source, tags) = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await?;
         let found = &source.found;
@@ -181,6 +184,13 @@ impl<'a> SourceObject<'a> {
         if let Some(tags) = tags.as_ref().filter(|tags| !tags.0.is_empty()) {
             object.require_reading(caller, tags)?;
         }
+        let audited = AuditedKey {
+            operation: COPY_SOURCE,
+            bucket: &opened.bucket,
+            key: wanted.key,
+            version: wanted.version,
+        };
+        audited.record(backend, caller, Ok(None));
         let source = Self {
             backend,
             bucket: opened.bucket,

@@ -9,6 +9,7 @@ use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::access::Caller;
+use crate::access::audited::AuditedKey;
 use crate::access::open_object::checked_version;
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
@@ -41,7 +42,7 @@ impl ObjectRef<'_> {
         self.events().require_room(event(has_versions)).await?;
         let outcome = self.write(PutValue::Deletion, options).await?;
         let version = self.written_name(&outcome);
-        self.log_deletion();
+        self.log_deletion(version.as_ref());
         self.events()
             .announce(
                 event(version.is_some()),
@@ -69,7 +70,7 @@ impl ObjectRef<'_> {
             by_import: false,
         };
         let outcome = self.write(removal, options).await?;
-        self.log_deletion();
+        self.log_deletion(Some(name));
         self.events()
             .announce(EventName::DELETE, outcome.dot.tick, name, None)
             .await?;
@@ -81,8 +82,11 @@ impl ObjectRef<'_> {
     }
 
     /// The access log has one line for a request, which does not name the keys of a batch. An expiry has
-    /// no request at all.
-    pub(crate) fn log_deletion(self) {
+    /// no request at all. `version` is the one that was removed, or the new marker.
+    pub(crate) fn log_deletion(self, version: Option<&VersionName>) {
+        if let Some(caller) = self.caller {
+            AuditedKey::deletion(self.bucket, self.key, version).record(self.backend, caller, Ok(None));
+        }
         let by = match self.caller {
             None => "(cluster)",
             Some(caller) if caller.principal.is_empty() => "-",
@@ -111,11 +115,10 @@ impl Backend {
         let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
         let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
             self.fairness.costly.charge_writes(caller.tenant(), writes);
-            self.object(bucket, &key)
-                .named(version.as_ref())
-                .by(caller)
-                .delete(options)
-                .await
+            let object = self.object(bucket, &key).named(version.as_ref()).by(caller);
+            let audited = AuditedKey::deletion(bucket, &key, version.as_ref());
+            let deleted = object.delete(options).await;
+            deleted.inspect_err(|error| audited.record(self, caller, Err(error)))
         };
         let is_shared = self.fairness.costly.has_neighbour(caller.tenant());
         let concurrent_max = if is_shared {

@@ -21,6 +21,7 @@ use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
+use crate::access::audited::AuditedKey;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -227,9 +228,15 @@ impl ObjectRef<'_> {
         let marker = PutValue::ExpiryMarker { above, date_ms };
         let is_written = self.unjudged().write_if_met(marker, WriteOptions::default()).await?;
         if is_written {
-            self.log_deletion();
+            self.log_expiry(Some(&own_name(above.marker_id())), "S3.CREATE.DELETEMARKER");
         }
         Ok(is_written)
+    }
+
+    /// `logged_as` is the operation in the bucket's server access log.
+    fn log_expiry(self, version: Option<&VersionName>, logged_as: &str) {
+        self.log_deletion(version);
+        AuditedKey::deletion(self.bucket, self.key, version).record_job(self.backend, "lifecycle", Some(logged_as));
     }
 
     /// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
@@ -249,7 +256,8 @@ impl ObjectRef<'_> {
             .await?;
         let is_written = self.unjudged().write_if_met(value, options).await?;
         if is_written {
-            self.named(has_versions.then_some(version)).log_deletion();
+            let version = has_versions.then_some(version);
+            self.named(version).log_expiry(version, "S3.EXPIRE.OBJECT");
         }
         self.unjudged().tidy_side_records().await;
         Ok(is_written)

@@ -14,6 +14,7 @@ use holdfast_s3::model::object_headers::sort_and_check;
 use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
+use crate::access::audited::AuditedKey;
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::{IncomingBody, ReceivedBody};
@@ -105,6 +106,19 @@ impl ObjectRef<'_> {
         .await
     }
 
+    /// A put without a client is not recorded, because the log itself is written by such puts.
+    pub(super) fn audit_put(self, outcome: &PutOutcome, size: u64) {
+        if let Some(caller) = self.caller.filter(|caller| caller.source.is_audited()) {
+            AuditedKey {
+                operation: "PutObject",
+                bucket: self.bucket,
+                key: self.key,
+                version: self.shown_name(own_name(outcome.version)).as_ref(),
+            }
+            .record(self.backend, caller, Ok(Some(size)));
+        }
+    }
+
     /// The second half of a put.
     pub async fn commit(
         self,
@@ -140,6 +154,7 @@ impl ObjectRef<'_> {
         let body = writer.finish().await?;
         let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
         drop(admission);
+        self.audit_put(&outcome, size);
         self.events()
             .announce(
                 event,

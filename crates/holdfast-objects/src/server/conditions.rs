@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+/// Audit records cannot be stored, or their target fails. The condition counts the causes.
+pub const AUDIT_FAILING: &str = "audit_failing";
+/// The condition counts the records that are missing in the audit log or in the access log of a bucket.
+pub const AUDIT_DROPPED: &str = "audit_dropped";
 /// Events are late. The condition counts those events.
 pub const EVENTS_WAITING: &str = "events_waiting";
 /// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.

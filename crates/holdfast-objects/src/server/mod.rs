@@ -2,11 +2,12 @@
 //!
 //! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server
 //! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
-//! Tests pass a [`MemoryNode`]. `view.rs`, `readiness.rs`, [`conditions`] and [`samples`] hold what a server
-//! reports.
+//! Tests pass a [`MemoryNode`]. `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
+//! a server reports.
 
 pub mod conditions;
 mod gateway;
+pub mod load;
 mod memory;
 mod node;
 mod readiness;

@@ -7,6 +7,7 @@ pub mod cors;
 pub mod encryption;
 mod json;
 pub mod lifecycle;
+pub mod logging;
 mod mistakes;
 pub mod notification;
 pub mod quota;
@@ -24,7 +25,7 @@ use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::CONFIGURATION_BYTES_MAX;
 pub(crate) use json::JsonForm;
 
-pub const KINDS: [&ConfigurationKind; 8] = [
+pub const KINDS: [&ConfigurationKind; 9] = [
     cors::CORS,
     website::WEBSITE,
     tags::BUCKET_TAGS,
@@ -33,6 +34,7 @@ pub const KINDS: [&ConfigurationKind; 8] = [
     notification::NOTIFICATION,
     quota::QUOTA,
     replication::REPLICATION,
+    logging::LOGGING,
 ];
 
 /// The parsed form of one kind of configuration.

@@ -1,4 +1,4 @@
-//! The three ways in which S3 writes a point in time. The present time is always an argument.
+//! The ways in which S3 writes a point in time. The present time is always an argument.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -22,6 +22,26 @@ pub(crate) fn push_iso_date(unix_ms: u64, out: &mut String) {
     PRINTER
         .print_timestamp(&timestamp(unix_ms), out)
         .expect("a string takes any text");
+}
+
+/// `2026-01-02T03:04:05.678901Z`, as in the audit log.
+#[must_use]
+pub fn iso_date_us(unix_us: u64) -> String {
+    const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(6));
+    let time = Timestamp::from_microsecond(unix_us.try_into().unwrap_or(i64::MAX));
+    PRINTER.timestamp_to_string(&time.unwrap_or(Timestamp::MAX))
+}
+
+/// Unix microseconds of a time in ISO 8601.
+#[must_use]
+pub fn parse_iso_date_us(text: &str) -> Option<u64> {
+    let exact = text.parse().ok().map(|time: Timestamp| time.as_microsecond().max(0).unsigned_abs());
+    exact.or_else(|| Some(parse_iso_date_ms(text)? * 1_000))
+}
+
+/// `02/Jan/2026:03:04:05 +0000`, as in server access logs.
+pub(crate) fn log_date(unix_ms: u64) -> String {
+    timestamp(unix_ms).strftime("%d/%b/%Y:%H:%M:%S +0000").to_string()
 }
 
 /// `20260102T030405Z`, as in signatures.

@@ -17,14 +17,6 @@ use crate::model::versions::VersionName;
 use crate::model::write_conditions::{WriteConditions, parse_size, parse_time};
 use crate::request::S3Head;
 
-/// Tools turn logging off when they manage a bucket.
-pub(crate) fn put_logging(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
-    if !xml::parse(document, "BucketLoggingStatus")?.is_empty() {
-        return Err(S3Error::not_implemented("Logging into a bucket"));
-    }
-    Ok(S3Operation::Unset(Unset::Unchanged))
-}
-
 pub(crate) fn put_request_payment(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     let mut root = xml::parse(document, "RequestPaymentConfiguration")?;
     if root.take_required("Payer")?.trim() != "BucketOwner" {

@@ -1,7 +1,7 @@
 //! The public access block of a bucket: four switches that guard against public policies and ACLs.
 
 /// The elements of the document, from the lowest bit on.
-pub(crate) const SWITCHES: [&str; 4] = [
+pub const SWITCHES: [&str; 4] = [
     "BlockPublicAcls",
     "IgnorePublicAcls",
     "BlockPublicPolicy",
@@ -13,6 +13,18 @@ pub(crate) const SWITCHES: [&str; 4] = [
 pub struct PublicAccessBlock(pub u8);
 
 impl PublicAccessBlock {
+    /// `None` if a name is not among the [`SWITCHES`].
+    pub fn from_names(names: &[String]) -> Option<Self> {
+        let add = |bits: u8, name: &String| Some(bits | 1 << SWITCHES.iter().position(|switch| switch == name)?);
+        names.iter().try_fold(0, add).map(Self)
+    }
+
+    /// The switches that are on.
+    pub fn names(self) -> Vec<String> {
+        let on = (0..SWITCHES.len()).filter(|switch| self.is_on(*switch));
+        on.map(|switch| SWITCHES[switch].to_owned()).collect()
+    }
+
     pub(crate) const fn is_on(self, switch: usize) -> bool {
         self.0 >> switch & 1 == 1
     }

@@ -233,6 +233,31 @@ impl RestArgs {
         self.client_at(self.endpoints()?)
     }
 
+    /// For commands that users may run, too. Without an admin token, it signs with the access key of the environment.
+    pub fn client_or_key(&self) -> Result<RestClient, Failure> {
+        let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
+        let (Err(_), Some(key_id)) = (self.token(), variable("AWS_ACCESS_KEY_ID")) else {
+            return self.client();
+        };
+        let secret_path = variable("HOLDFAST_SECRET_KEY_FILE");
+        let key = S3Args {
+            endpoint: None,
+            endpoints: None,
+            access_key: Some(key_id),
+            secret_key_from_file: secret_path.map(|path| secret_file::read(path.as_ref())).transpose()?,
+            secret_key: variable("AWS_SECRET_ACCESS_KEY"),
+            session_token: variable("AWS_SESSION_TOKEN"),
+            // The REST port accepts any region.
+            region: "us-east-1".to_owned(),
+            ca_bundle: None,
+        };
+        let endpoints = with_trust(self.endpoints()?, self.ca_bundle.as_deref())?;
+        Ok(RestClient::new(
+            &endpoints,
+            Authentication::AccessKey(key.credentials()?),
+        )?)
+    }
+
     pub fn client_at(&self, urls: Vec<Url>) -> Result<RestClient, Failure> {
         let endpoints = with_trust(urls, self.ca_bundle.as_deref())?;
         Ok(RestClient::new(&endpoints, self.authentication()?)?.on_warning(note_once))

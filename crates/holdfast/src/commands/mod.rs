@@ -5,7 +5,9 @@
 //! a server's answer, it is printed as the server sent it. Progress and failures go to standard error.
 
 pub mod access;
+pub mod apply;
 pub mod arguments;
+pub mod audit;
 pub mod backup;
 pub mod buckets;
 pub mod cluster;

@@ -82,6 +82,7 @@ pub struct ServerConfig {
     pub presigned_v2: bool,
     pub master_key_file: Option<PathBuf>,
     pub lifecycle_day_ms: u64,
+    pub usage_day_ms: u64,
     /// `None`: the cluster's own.
     pub admin_token: Option<String>,
     /// `None`: the cluster's own.

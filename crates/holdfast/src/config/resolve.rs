@@ -80,6 +80,9 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         lifecycle_day_ms: settings
             .unsafe_lifecycle_day_s
             .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),
+        usage_day_ms: settings
+            .unsafe_usage_day_s
+            .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
             .map(|(id, secret)| RootKey { id, secret }),

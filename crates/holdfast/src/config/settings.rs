@@ -303,6 +303,14 @@ pub struct NodeSettings {
         help_heading = "Disk"
     )]
     pub unsafe_lifecycle_day_s: Option<u64>,
+    /// Only for tests: a day of the console's graphs and forecast has this many seconds, so their history is DELETED early
+    #[arg(
+        long,
+        env = "HOLDFAST_UNSAFE_USAGE_DAY_S",
+        value_name = "SECONDS",
+        help_heading = "Disk"
+    )]
+    pub unsafe_usage_day_s: Option<u64>,
     /// Seconds between two comparisons of this node's copies with those of another node [default:
     /// 60]
     #[arg(
@@ -430,6 +438,7 @@ impl NodeSettings {
             disk_lost: self.disk_lost.or(other.disk_lost),
             master_key_file: self.master_key_file.or(other.master_key_file),
             unsafe_lifecycle_day_s: self.unsafe_lifecycle_day_s.or(other.unsafe_lifecycle_day_s),
+            unsafe_usage_day_s: self.unsafe_usage_day_s.or(other.unsafe_usage_day_s),
             dead_wait_s: self.dead_wait_s.or(other.dead_wait_s),
             compare_every_s: self.compare_every_s.or(other.compare_every_s),
             scrub_every_s: self.scrub_every_s.or(other.scrub_every_s),

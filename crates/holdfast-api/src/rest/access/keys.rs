@@ -123,7 +123,11 @@ async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<A
 
 async fn created(backend: &Backend, caller: &Caller, key: AccessKey) -> ApiResult {
     caller.source.audit(|record| {
-        let user = key.user.as_ref().map(|user| format!(", user {user}")).unwrap_or_default();
+        let user = key
+            .user
+            .as_ref()
+            .map(|user| format!(", user {user}"))
+            .unwrap_or_default();
         let policy = key.policy.as_ref().map_or("", |_| ", with a policy");
         (record.subject, record.detail) = (key.id.clone(), format!("named {}{user}{policy}", key.name));
     });

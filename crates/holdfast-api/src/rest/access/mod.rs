@@ -2,6 +2,7 @@
 //! roles, providers, secrets and encryption keys.
 
 pub(super) mod encryption_keys;
+pub(super) mod fingerprints;
 mod key_rights;
 pub(super) mod keys;
 pub(super) mod providers;

@@ -8,8 +8,10 @@ use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::audit_log::bucket_logs::change_logging;
 use holdfast_objects::events::rules::prepare_event_rules;
 use holdfast_objects::replication::rules::change_replication;
+use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::replication::REPLICATION;
@@ -78,6 +80,9 @@ async fn store(
 ) -> ApiResult<()> {
     if kind.name == REPLICATION.name {
         return Ok(change_replication(&app.backend, caller, bucket, document).await?);
+    }
+    if kind.name == LOGGING.name {
+        return Ok(change_logging(&app.backend, caller, bucket, document).await?);
     }
     Ok(app.backend.set_configuration(bucket, kind, document).await?)
 }

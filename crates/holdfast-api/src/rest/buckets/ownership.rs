@@ -1,4 +1,4 @@
-//! The user who owns a bucket, whether the bucket has ACLs and takes unsigned writes, and whether new
+//! The user who owns a bucket, its ACL and public access block, whether it takes unsigned writes, and whether new
 //! buckets have ACLs.
 
 use axum::body::Body;
@@ -8,11 +8,13 @@ use holdfast_client::types::buckets::{
 };
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::BucketAccess;
-use holdfast_objects::access::{WantedAction, acl_of, ownership_of, takes_unsigned_writes};
+use holdfast_objects::access::{WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
 use holdfast_objects::buckets::ownership::{
-    default_ownership, give_bucket, set_default_ownership, set_object_ownership,
+    default_ownership, give_bucket, set_bucket_acl, set_default_ownership, set_object_ownership,
+    set_public_access_block,
 };
-use holdfast_s3::model::acl::{Acl, ObjectOwnership};
+use holdfast_s3::model::acl::{Acl, ObjectOwnership, RequestedAcl};
+use holdfast_s3::policy::public_access::{PublicAccessBlock, SWITCHES};
 
 use super::InBucket;
 use crate::http::document;
@@ -39,6 +41,8 @@ fn answer(access: &BucketAccess) -> SortedJson<OwnershipAnswer> {
     SortedJson(OwnershipAnswer {
         status: Success::Success,
         ownership: ownership_json(access),
+        acl: None,
+        public_access_block: None,
     })
 }
 
@@ -49,7 +53,7 @@ fn defaults(ownership: ObjectOwnership) -> SortedJson<BucketDefaults> {
     })
 }
 
-/// Get the owner of a bucket, and its object ownership
+/// Get the owner of a bucket, its object ownership, ACL and public access block
 #[utoipa::path(
     get, path = "/v1/buckets/{bucket}/ownership", operation_id = "bucket_ownership", tag = "buckets", params(InBucket),
     responses((status = 200, description = "The ownership", body = OwnershipAnswer), NoSuchBucket, ReadFaults)
@@ -59,13 +63,18 @@ pub(crate) async fn read(
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
-    let wanted = WantedAction::on_bucket("GetBucketOwnershipControls");
-    Ok(answer(
-        &app.backend.bucket_for_operator(&caller, &bucket, wanted).await?.access,
-    ))
+    let open = |action| (app.backend).bucket_for_operator(&caller, &bucket, WantedAction::on_bucket(action));
+    let mut answer = answer(&open("GetBucketOwnershipControls").await?.access);
+    if let Ok(bucket) = open("GetBucketAcl").await {
+        answer.0.acl = Some(acl_of(&bucket.access).named_grants());
+    }
+    if let Ok(bucket) = open("GetBucketPublicAccessBlock").await {
+        answer.0.public_access_block = Some(block_of(&bucket.access).names());
+    }
+    Ok(answer)
 }
 
-/// Give a bucket to a user, or turn its ACLs or unsigned writes on or off
+/// Change the owner of a bucket, its object ownership, ACL, public access block or unsigned writes
 ///
 /// Once answered, the change holds on every node and gateway.
 #[utoipa::path(
@@ -84,25 +93,44 @@ pub(crate) async fn change(
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
     let (backend, new) = (&app.backend, document::<OwnershipChange>(body).await?);
     let open = |action| backend.bucket(&caller, &bucket, WantedAction::on_bucket(action));
-    let access = match (new.user, new.object_ownership, new.unsigned_writes) {
-        (Some(user), None, None) => {
+    let access = match (
+        new.user,
+        new.object_ownership,
+        new.unsigned_writes,
+        new.acl,
+        new.public_access_block,
+    ) {
+        (Some(user), None, None, None, None) => {
             caller.require_operator()?;
             // The present owner cannot deny this action to the operator.
             let bucket = open("PutBucketPolicy").await?;
             give_bucket(backend, &bucket, (!user.is_empty()).then_some(&user)).await?
         }
-        (None, None, Some(is_on)) => {
+        (None, None, Some(is_on), None, None) => {
             caller.require_operator()?;
             let bucket = open("PutBucketPolicy").await?;
             backend.set_unsigned_writes(&bucket, is_on).await?
         }
-        (None, Some(name), None) => {
+        (None, Some(name), None, None, None) => {
             let bucket = open("PutBucketOwnershipControls").await?;
             set_object_ownership(backend, &bucket, ObjectOwnership::from_name(&name)?, true).await?
         }
+        (None, None, None, Some(grants), None) => {
+            let acl = RequestedAcl::from_named_grants(&grants)?;
+            set_bucket_acl(backend, &*open("PutBucketAcl").await?, &acl).await?
+        }
+        (None, None, None, None, Some(switches)) => {
+            let block = PublicAccessBlock::from_names(&switches).ok_or_else(|| {
+                let message = format!("a public access block has only the switches {}", SWITCHES.join(", "));
+                Problem::bad_request(message, "choose from these")
+            })?;
+            let bucket = open("PutBucketPublicAccessBlock").await?;
+            set_public_access_block(backend, &bucket, (!switches.is_empty()).then_some(block)).await?
+        }
         _ => {
             return Err(Problem::bad_request(
-                "the body must have exactly one of `user`, `object_ownership` and `unsigned_writes`",
+                "the body must have exactly one of `user`, `object_ownership`, `unsigned_writes`, `acl` and \
+                 `public_access_block`",
                 "send one of them",
             ));
         }

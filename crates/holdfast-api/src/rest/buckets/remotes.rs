@@ -32,6 +32,7 @@ fn remote_list(remotes: Vec<(String, RemoteAddress)>) -> SortedJson<RemoteList> 
         url: address.url,
         region: address.region,
         access_key_id: address.key_id,
+        ca: address.ca,
     });
     SortedJson(RemoteList {
         status: Success::Success,

@@ -80,6 +80,7 @@ async fn answer(backend: &Backend, all: Vec<(String, webhooks::Webhook)>) -> Web
             failure: late.failure,
             arn: format!("arn:aws:sqs:::{name}"),
             origin: webhook.origin(),
+            ca: webhook.ca,
             waiting: waiting.len().min(WAITING_COUNTED_MAX),
             more_waiting: waiting.len() >= WAITING_COUNTED_MAX,
             waiting_since: waiting.first().copied().map(time),

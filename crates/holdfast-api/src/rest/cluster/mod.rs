@@ -2,6 +2,7 @@
 //! locations, Chord, repairs, lost objects, free space, event streams, statistics, health checks and
 //! metrics.
 
+pub(super) mod audit;
 pub(super) mod chord;
 pub(super) mod events;
 pub(super) mod free_space;
@@ -16,3 +17,4 @@ pub(super) mod metrics;
 pub(super) mod repair;
 pub(super) mod stats;
 pub(super) mod stream;
+pub(super) mod usage;

@@ -25,6 +25,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.loss_findings());
         findings.extend(self.stalled_disks());
         findings.extend(self.event_findings());
+        findings.extend(self.audit_findings());
         findings.extend(self.master_key_findings());
         findings.extend(self.garbage_backlog());
         findings.extend(self.stalled_imports());

@@ -7,7 +7,7 @@ use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::Hinted;
-use holdfast_objects::hidden_buckets::{IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET};
+use holdfast_objects::hidden_buckets::{AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET};
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
@@ -63,7 +63,8 @@ pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Opti
 /// Lists buckets after the noun for one or for several. The cluster's hidden buckets come last and are
 /// named by what they hold, because an operator sees their names nowhere.
 fn buckets_text(names: &[&str], [one, several]: [&str; 2]) -> String {
-    const HIDDEN: [(&str, &str); 4] = [
+    const HIDDEN: [(&str, &str); 5] = [
+        (AUDIT_BUCKET, "the audit log"),
         (IMPORT_BUCKET, "the progress of imports"),
         (SIDE_BUCKET, "tags and ACLs"),
         (QUEUE_BUCKET, "queued events"),

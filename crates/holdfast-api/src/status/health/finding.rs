@@ -1,7 +1,7 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
 
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::server::conditions::{EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND};
+use holdfast_objects::server::conditions::{AUDIT_DROPPED, AUDIT_FAILING, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND};
 
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,6 +55,8 @@ pub(crate) enum FindingKind {
     CatchingUp,
     WritesWaiting,
     EventsWaiting,
+    AuditFailing,
+    AuditDropped,
     ReplicationBehind,
     ImportStalled,
     RestoreUnfinished,
@@ -91,6 +93,8 @@ impl FindingKind {
         Self::CatchingUp,
         Self::WritesWaiting,
         Self::EventsWaiting,
+        Self::AuditFailing,
+        Self::AuditDropped,
         Self::ReplicationBehind,
         Self::ImportStalled,
         Self::RestoreUnfinished,
@@ -146,6 +150,8 @@ impl FindingKind {
             Self::AllNodesNeeded => "all_nodes_needed",
             Self::EventQueueFull => EVENT_QUEUE_FULL,
             Self::EventsWaiting => EVENTS_WAITING,
+            Self::AuditFailing => AUDIT_FAILING,
+            Self::AuditDropped => AUDIT_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::ImportStalled => IMPORT_STALLED,
             Self::SingleCopy => "single_copy",
@@ -172,6 +178,8 @@ impl FindingKind {
             Self::Changing => "A change is under way.",
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
+            Self::AuditFailing => "The audit log is behind.",
+            Self::AuditDropped => "A log has gaps.",
             Self::ReplicationBehind => "A replication is behind.",
             Self::ImportStalled => "An import is stalled.",
             Self::RestoreUnfinished => "A restore is unfinished.",
@@ -192,6 +200,7 @@ impl FindingKind {
         matches!(
             self,
             Self::BackupOld
+                | Self::AuditDropped
                 | Self::DiskLow
                 | Self::GarbageBacklog
                 | Self::SpaceHeld
@@ -291,6 +300,8 @@ impl FindingKind {
                 "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
                  of each bucket"
             }
+            Self::AuditFailing => "repair the target, or choose another with `holdfast audit enable`",
+            Self::AuditDropped => "slow down or block the named client, or repair the target of the bucket's access log",
             Self::ReplicationBehind => {
                 "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
             }

@@ -8,6 +8,7 @@
 //! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
 //! those before the next comparison, so they are not reported.
 
+mod audit;
 mod backups;
 mod conditions;
 mod copies;
@@ -81,6 +82,7 @@ pub(crate) struct HealthSummary {
 pub(crate) struct MemberHealth {
     pub(crate) version: Option<String>,
     pub(crate) disk: Option<DiskBytes>,
+    pub(crate) file_system: Option<u32>,
     pub(crate) is_full: bool,
     pub(crate) refill: Option<RefillProgress>,
     pub(crate) role: Option<MemberRole>,
@@ -161,6 +163,7 @@ impl ClusterHealth<'_> {
         let health = |member: &MemberStatus| MemberHealth {
             version: self.reports.get(&member.id).map(|report| report.version.clone()),
             disk: self.disk(member),
+            file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
             is_full: self.is_full(member),
             refill: self.refill_progress(member),
             role: self.layout.role(member.id),

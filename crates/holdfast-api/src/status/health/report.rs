@@ -19,6 +19,8 @@ pub(crate) struct MemberReport {
     pub(crate) version: String,
     /// Used and total bytes of its file system.
     pub(crate) disk_bytes: Option<(u64, u64)>,
+    /// Equal for members that share a file system. Release 0.2.0 does not send it.
+    pub(crate) file_system: Option<u32>,
     /// Whether it refuses new data.
     pub(crate) is_full: bool,
     /// The size of its store. Measured only while some member refills its disk, and for a preview.

@@ -17,6 +17,7 @@ use holdfast_core::layout::{Layout, LayoutSettings, LayoutStamp, MemberRole};
 use holdfast_core::registry::{N_DEFAULT, Registry};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
+use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text, join_names};
 
@@ -71,9 +72,11 @@ pub(crate) fn member_names(layout: &Layout, nodes: impl IntoIterator<Item = Node
     join_names(&nodes.into_iter().map(name).collect::<Vec<_>>())
 }
 
+/// The usage history is left out. Nobody has asked for it, so its copies must cause no finding and no warning.
 pub(crate) fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
     registry
         .buckets()
+        .filter(|bucket| bucket.name != USAGE_BUCKET)
         .map(|bucket| (bucket.name.as_str(), bucket.settings))
         .collect()
 }

@@ -8,9 +8,11 @@ use holdfast_client::types::words::one_of;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::place::partition_of;
 use holdfast_node::runtime::FRONTEND_DATAGRAM_BYTES_MAX;
+use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 use holdfast_objects::server::PreferenceLists;
+use holdfast_objects::server::load::LoadEntry;
 use holdfast_objects::server::samples::{RequestSample, SampledOperation};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
@@ -44,6 +46,25 @@ pub(super) enum WatchMessage {
     SizeWanted,
     /// The sender's report about itself.
     Report(Box<MemberReport>),
+    /// The sender wants the receiver's load for the next seconds.
+    LoadWanted,
+    Load(LoadPart),
+    /// The sender is about to read the usage history, so the receiver should save its load.
+    SaveWanted,
+    /// The answer to `SaveWanted`, also if there was nothing to save or the write has failed.
+    LoadSaved,
+}
+
+/// Some entries of one window of a member's load.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct LoadPart {
+    /// The parts of one window have the same number.
+    pub(super) window: u64,
+    /// The length of the window.
+    pub(super) ms: u64,
+    pub(super) index: usize,
+    pub(super) parts: usize,
+    pub(super) entries: Vec<LoadEntry>,
 }
 
 impl WatchMessage {
@@ -57,6 +78,10 @@ impl WatchMessage {
             Self::Requests(requests) => json!({ "requests": requests }),
             Self::Happened(event) => json!({ "happened": event }),
             Self::SignedOut(session) => json!({ "signed_out": session }),
+            Self::LoadWanted => json!({ "load_wanted": true }),
+            Self::Load(part) => json!({ "load": part }),
+            Self::SaveWanted => json!({ "save_wanted": true }),
+            Self::LoadSaved => json!({ "load_saved": true }),
         };
         value.to_string().into_bytes()
     }
@@ -86,6 +111,17 @@ impl WatchMessage {
         }
         if let Some(report) = take("report") {
             return serde_json::from_value(report).ok().map(Self::Report);
+        }
+        if let Some(part) = take("load") {
+            return serde_json::from_value(part).ok().map(Self::Load);
+        }
+        let flags = [
+            ("load_wanted", Self::LoadWanted),
+            ("save_wanted", Self::SaveWanted),
+            ("load_saved", Self::LoadSaved),
+        ];
+        if let Some((_, message)) = flags.into_iter().find(|(name, _)| take(name).is_some()) {
+            return Some(message);
         }
         match take("signed_out") {
             Some(Value::String(session)) => Some(Self::SignedOut(session)),
@@ -136,9 +172,9 @@ fn verbs() -> Object {
     one_of([PUT, GET, DELETE])
 }
 
-/// A [`SampledRequest`]. `None` if bucket and key are too long.
+/// A [`SampledRequest`]. `None` if bucket and key are too long, and for the usage history, which the console itself reads.
 pub(super) fn request(sample: &RequestSample, via: NodeId, ring: &PreferenceLists) -> Option<Value> {
-    if sample.bucket.len() + sample.key.len() > NAME_BYTES_MAX {
+    if sample.bucket.len() + sample.key.len() > NAME_BYTES_MAX || sample.bucket == USAGE_BUCKET {
         return None;
     }
     let index = |id: &NodeId| ring.members.binary_search(id).ok();
@@ -199,6 +235,9 @@ mod tests {
             WatchMessage::Watching,
             WatchMessage::ReportWanted,
             WatchMessage::SizeWanted,
+            WatchMessage::LoadWanted,
+            WatchMessage::SaveWanted,
+            WatchMessage::LoadSaved,
             WatchMessage::Report(Box::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),

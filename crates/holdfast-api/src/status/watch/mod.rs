@@ -6,23 +6,27 @@
 //!
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
 //! reports, to which `master_key` and `move_meter` contribute; `stats` measures the load, and
-//! `event_history` keeps recent events. Without clients the task only records recent events. Nothing is
-//! stored on disk, and no other part of the node depends on it.
+//! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
+//! `overview` ask the members for their load. No other part of the node depends on this module.
 
 mod event_history;
 mod master_key;
 mod messages;
 mod move_meter;
+mod overview;
 mod reports;
 mod stats;
 mod task;
+mod top;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_client::types::usage::Overview;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::usage_history::UsageHistory;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, broadcast, watch};
@@ -34,6 +38,7 @@ use crate::console::Sessions;
 use crate::http::TlsReloader;
 use event_history::EventHistory;
 use reports::MemberReports;
+use top::TopWindows;
 
 pub(crate) use messages::SampledRequest;
 pub(crate) use stats::{NodeStats, StatsWindow, memory_bytes, node_stats};
@@ -53,12 +58,14 @@ struct PeerReports {
     stats: BTreeMap<NodeId, (Instant, Value)>,
     history: EventHistory,
     members: MemberReports,
+    /// The members that have saved their load since this server last asked them to.
+    load_saved: BTreeSet<NodeId>,
 }
 
 /// The watch service of this process.
 pub(crate) struct ClusterWatch {
     state: Arc<WatchState>,
-    tasks: [AbortHandle; 2],
+    tasks: [AbortHandle; 3],
 }
 
 /// State shared by the task and the connected clients.
@@ -68,6 +75,10 @@ pub(crate) struct WatchState {
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
     report_arrived: watch::Sender<()>,
+    top: Mutex<TopWindows>,
+    pub(crate) usage: UsageHistory,
+    /// The latest overview, and when it was finished. The lock is held while the next one is computed.
+    overview: tokio::sync::Mutex<Option<(Instant, Overview)>>,
     store_size: DiskReading<Option<u64>>,
     /// The keyring keeps the result.
     master_key_file: DiskReading<()>,
@@ -80,6 +91,9 @@ impl ClusterWatch {
     /// Starts the task. Call it within a tokio runtime.
     pub(crate) fn begin(backend: Arc<Backend>, sessions: Arc<Sessions>, tls: Option<TlsReloader>) -> Self {
         let state = Arc::new(WatchState {
+            usage: UsageHistory::new(Arc::clone(&backend)),
+            top: Mutex::default(),
+            overview: tokio::sync::Mutex::default(),
             backend,
             frames: Mutex::new(Some(broadcast::Sender::new(FRAMES_KEPT_MAX))),
             reports: Mutex::new(PeerReports::default()),
@@ -91,7 +105,13 @@ impl ClusterWatch {
             began: Instant::now(),
         });
         let task = tokio::spawn(task::run(Arc::clone(&state), sessions)).abort_handle();
-        let tasks = [task, tokio::spawn(master_key::run(Arc::clone(&state))).abort_handle()];
+        let recorder = Arc::clone(&state);
+        let usage = tokio::spawn(async move { recorder.usage.record().await }).abort_handle();
+        let tasks = [
+            task,
+            usage,
+            tokio::spawn(master_key::run(Arc::clone(&state))).abort_handle(),
+        ];
         Self { state, tasks }
     }
 

@@ -4,7 +4,7 @@
 //! cluster. So an idle cluster sends none. If a datagram is lost, the member's last report counts.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use holdfast_core::types::ids::NodeId;
@@ -216,6 +216,7 @@ impl WatchState {
                 .disk()
                 .and_then(|disk| disk.disk_bytes())
                 .map(|disk| (disk.used, disk.total)),
+            file_system: node.disk().and_then(|disk| disk.device()).and_then(file_system_id),
             is_full: node.disk().is_some_and(|disk| disk.is_full()),
             stored_bytes,
             refill_bytes_per_s: refill_bytes_per_s.unwrap_or(0),
@@ -258,4 +259,16 @@ impl WatchState {
         let growth = bytes.saturating_sub(before).checked_div((at - since).as_secs());
         Some((bytes, growth.unwrap_or(0)))
     }
+}
+
+/// A hash of the device and of the running kernel, which the containers of a machine share. Without Linux's boot id,
+/// equal devices of two machines count as one, so the estimate of the room errs on the safe side.
+fn file_system_id(device: u64) -> Option<u32> {
+    static BOOT_ID: LazyLock<Vec<u8>> =
+        LazyLock::new(|| std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
+    let hash = blake3::Hasher::new()
+        .update(&BOOT_ID)
+        .update(&device.to_be_bytes())
+        .finalize();
+    hash.as_bytes().first_chunk().copied().map(u32::from_be_bytes)
 }

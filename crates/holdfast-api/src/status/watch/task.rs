@@ -162,6 +162,10 @@ impl WatchTask {
             Some(WatchMessage::ReportWanted) => self.state.send_report(Some(from)),
             Some(WatchMessage::SizeWanted) => self.state.send_size(from),
             Some(WatchMessage::Report(report)) => self.state.receive_report(from, *report),
+            Some(WatchMessage::LoadWanted) => self.state.measure_load_for(from),
+            Some(WatchMessage::Load(part)) => self.state.receive_load(from, part),
+            Some(WatchMessage::SaveWanted) => self.state.save_load_for(from),
+            Some(WatchMessage::LoadSaved) => self.state.receive_load_saved(from),
             None => {}
         }
     }

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::rest::{Call, JSON, RestAnswer, RestClient};
 use crate::types::buckets::{
     BucketDefaults, BucketInfo, BucketMade, BucketPolicyJson, Buckets, ConfigurationJson, ExpirationQuery, Expirations,
-    NewBucketDefaults, NewBucketPolicy, NewConfiguration, OwnershipAnswer, OwnershipChange,
+    NewBucket, NewBucketDefaults, NewBucketPolicy, NewConfiguration, OwnershipAnswer, OwnershipChange,
 };
 use crate::types::webhooks::{WebhookJson, WebhookList};
 
@@ -24,6 +24,23 @@ impl RestClient {
     pub async fn create_bucket(&self, bucket: &str) -> Result<RestAnswer<BucketMade>, Error> {
         self.ask(Call::new(Method::PUT, &["buckets", bucket]).body(JSON, Vec::new()))
             .await
+    }
+
+    /// A bucket that exists keeps its settings.
+    pub async fn create_bucket_with(
+        &self,
+        bucket: &str,
+        settings: &NewBucket,
+    ) -> Result<RestAnswer<BucketMade>, Error> {
+        self.ask(Call::new(Method::PUT, &["buckets", bucket]).json(settings))
+            .await
+    }
+
+    /// Deletes a bucket that has neither objects, versions nor open uploads.
+    pub async fn delete_bucket(&self, bucket: &str) -> Result<(), Error> {
+        self.send(&Call::new(Method::DELETE, &["buckets", bucket]))
+            .await
+            .map(drop)
     }
 
     /// One configuration of a bucket. `kind` is its name, such as `lifecycle` or `cors`.

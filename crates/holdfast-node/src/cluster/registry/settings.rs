@@ -8,7 +8,7 @@ use holdfast_core::registry::{RegistryEntry, StoredSetting, bucket_setting_name,
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 
-use crate::cluster::{CachedEntry, ClusterClient};
+use crate::cluster::{CachedEntry, ClusterClient, LEASE};
 
 /// Servers rewrite their files of secrets in the background, and a script may read one right after the answer.
 const SECRET_FILES_WAIT: Duration = Duration::from_millis(500);
@@ -28,6 +28,17 @@ impl ClusterClient {
             }
         };
         Ok(value_in(entry.as_ref()).cloned())
+    }
+
+    /// Like [`Self::setting`], for a caller that cannot wait. `None`: the value is not known without a request.
+    #[must_use]
+    pub fn leased_setting(&self, name: &str) -> Option<Option<Arc<str>>> {
+        let (row_key, handler) = (setting_row_key(name), &self.inner.handler);
+        let is_leased = handler.lease_start()?.elapsed() < LEASE && handler.is_covered(&row_key);
+        match handler.cached_entry(&row_key) {
+            CachedEntry::Known(RegistryEntry::Setting(setting)) if is_leased => Some(setting.value),
+            _ => None,
+        }
     }
 
     /// The value as a majority has it now. Without a majority this fails, whereas [`Self::setting`]

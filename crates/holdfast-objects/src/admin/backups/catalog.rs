@@ -7,6 +7,7 @@ use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICAT
 use holdfast_s3::configuration::KINDS;
 
 use crate::access::sts::roles;
+use crate::audit::setting::AUDIT_SETTING;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
 use crate::encryption::keyring::DEFAULT_KEY_SIGNED_ONLY;
 use crate::events::rules::AWS_FORM_SETTING;
@@ -42,6 +43,7 @@ const LEFT_OUT: &[&str] = &[
     REMOTE_ADDRESSES,
     "webhook/",
     // These describe the state of one cluster.
+    AUDIT_SETTING,
     REPLICATION_ORDERS,
     "backup/last",
     "lost-objects",

@@ -158,6 +158,7 @@ impl ObjectRef<'_> {
             written => written?,
         };
         drop(admission);
+        self.audit_put(&outcome, size);
         if let Some(started) = sample {
             samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
         }

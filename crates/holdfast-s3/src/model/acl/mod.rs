@@ -5,6 +5,7 @@
 
 mod request;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::error::{S3Error, S3Result};
@@ -153,6 +154,10 @@ impl Grantee {
     }
 }
 
+fn group_name(path: &str) -> String {
+    format!("group:{}", path.rsplit('/').next().unwrap_or(path))
+}
+
 /// A client as ACLs see it. ACLs are consulted only for clients that may not act as the bucket's owner.
 #[derive(Clone, Copy, Debug)]
 pub struct AclClient<'a> {
@@ -161,6 +166,10 @@ pub struct AclClient<'a> {
     /// The bucket has `IgnorePublicAcls`.
     pub ignores_groups: bool,
 }
+
+/// The form of grants in REST and in declared files: for each permission in lower case, the users that have it, and
+/// groups as in `group:AllUsers`. The owner has full control, and is not listed.
+pub type NamedGrants = BTreeMap<String, Vec<String>>;
 
 /// The owner of a bucket or object, and what it grants. `Display` writes the stored form.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -221,6 +230,23 @@ impl Acl {
 
     pub fn is_public(&self) -> bool {
         self.grants.iter().any(|(_, grantee)| grantee.is_public())
+    }
+
+    /// Each list is sorted.
+    pub fn named_grants(&self) -> NamedGrants {
+        let mut named = NamedGrants::new();
+        for (permission, grantee) in &self.grants {
+            let name = match grantee {
+                Grantee::BucketOwner => continue,
+                Grantee::Id(id) => id.clone(),
+                Grantee::Group(path) => group_name(path),
+            };
+            let names = named.entry(permission.name().to_ascii_lowercase()).or_default();
+            if let Err(at) = names.binary_search(&name) {
+                names.insert(at, name);
+            }
+        }
+        named
     }
 
     /// The ids of its grantees, without the owners.

@@ -3,7 +3,9 @@
 use http::HeaderMap;
 
 use super::AclPermission::{FullControl, Read, ReadAcp, Write};
-use super::{ALL_USERS, AUTHENTICATED_USERS, Acl, AclPermission, GROUP_URI, Grantee, LOG_DELIVERY};
+use super::{
+    ALL_USERS, AUTHENTICATED_USERS, Acl, AclPermission, GROUP_URI, Grantee, LOG_DELIVERY, NamedGrants, group_name,
+};
 use crate::encoding::xml::{Element, malformed};
 use crate::encoding::{headers, xml};
 use crate::error::ErrorCode::{
@@ -59,6 +61,27 @@ impl RequestedAcl {
                 Err(InvalidRequest.because("Specifying both Canned ACLs and Header Grants is not allowed."))
             }
         }
+    }
+
+    /// The owner keeps full control, as with a canned ACL.
+    pub fn from_named_grants(named: &NamedGrants) -> S3Result<Self> {
+        let mut grants = vec![(FullControl, Grantee::BucketOwner)];
+        for (permission, names) in named {
+            let permission = AclPermission::from_name(&permission.to_ascii_uppercase()).ok_or_else(|| {
+                MalformedACLError.because("A permission must be read, write, read_acp, write_acp or full_control.")
+            })?;
+            for name in names {
+                let mut groups = [ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY].into_iter();
+                let group = groups.find(|path| group_name(path) == *name).map(Grantee::Group);
+                let grantee = group.or_else(|| grantee("id", name).ok()).ok_or_else(|| {
+                    MalformedACLError.because(format!(
+                        "{name:.64} is neither a user, group:AllUsers nor group:AuthenticatedUsers."
+                    ))
+                })?;
+                grants.push((permission, grantee));
+            }
+        }
+        Self::explicit(grants, None)
     }
 
     fn canned(name: &str) -> S3Result<Self> {

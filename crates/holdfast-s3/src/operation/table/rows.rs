@@ -7,6 +7,7 @@ use crate::body::BodyKind;
 use crate::configuration::cors::CORS;
 use crate::configuration::encryption::ENCRYPTION;
 use crate::configuration::lifecycle::LIFECYCLE;
+use crate::configuration::logging::LOGGING;
 use crate::configuration::notification::NOTIFICATION;
 use crate::configuration::replication::REPLICATION;
 use crate::configuration::tags::BUCKET_TAGS;
@@ -188,8 +189,10 @@ pub(crate) const ROWS: &[OperationRow] = &[
             EncryptionConfiguration ReplicationTime Metrics"),
     row("GetBucketReplication", ("GET", Bucket, "replication"), |_| REPLICATION.get()),
     row("DeleteBucketReplication", ("DELETE", Bucket, "replication"), |_| REPLICATION.delete()),
-    document("PutBucketLogging", ("PUT", Bucket, "logging"), documents::put_logging)
-        .keeps(&[CHECKSUMS, ALGORITHM]).refuses("LoggingEnabled"),
+    document("PutBucketLogging", ("PUT", Bucket, "logging"), |_, document| LOGGING.put(document))
+        .keeps(&[CHECKSUMS, ALGORITHM, "TargetBucket TargetPrefix SimplePrefix PartitionDateSource"])
+        .refuses("TargetGrants"),
+    row("GetBucketLogging", ("GET", Bucket, "logging"), |_| LOGGING.get()),
     document("PutBucketRequestPayment", ("PUT", Bucket, "requestPayment"), documents::put_request_payment)
         .keeps(&[CHECKSUMS, ALGORITHM]).ignores(&["Payer=BucketOwner"]).refuses("Payer"),
 
@@ -223,7 +226,6 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("GetObjectLockConfiguration", ("GET", Bucket, "object-lock"),
         |_| Ok(S3Operation::Versioning(VersioningOperation::GetLockConfiguration))),
 
-    get("GetBucketLogging", "logging", Empty("BucketLoggingStatus", "")),
     get("GetBucketAccelerateConfiguration", "accelerate", Empty("AccelerateConfiguration", "")),
     get("GetBucketRequestPayment", "requestPayment",
         Empty("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")),

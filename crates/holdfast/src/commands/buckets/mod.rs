@@ -6,9 +6,10 @@ pub mod expiring;
 mod orphans;
 pub mod ownership;
 mod policy;
+pub mod rule_templates;
 mod rules;
 mod set;
-mod versioning;
+pub mod versioning;
 pub mod webhook;
 mod website;
 

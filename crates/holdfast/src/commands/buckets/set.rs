@@ -25,6 +25,9 @@ use serde_json::{Value, json};
 use crate::commands::arguments::{OFF, OrOff, bucket_name, count, duration_s, or_off, size};
 use crate::commands::buckets::configuration::{checked_document, list};
 use crate::commands::buckets::expiring::Forecast;
+use crate::commands::buckets::rule_templates::{
+    abort_uploads_rule, default_encryption, event_rule, expiry_rule, replication_rule,
+};
 use crate::commands::buckets::rules::in_words;
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::connection::RestArgs;
@@ -320,19 +323,13 @@ impl BucketSetArgs {
         if let Some(OrOff(days)) = self.keep_versions {
             keep_versions(configuration, &self.prefix, days);
         }
-        for (flag, days, action, field) in [
-            ("expire", self.expire, "Expiration", "Days"),
-            (
-                "abort-uploads",
-                self.abort_uploads,
-                "AbortIncompleteMultipartUpload",
-                "DaysAfterInitiation",
-            ),
+        for (flag, days, template) in [
+            ("expire", self.expire, expiry_rule as fn(&str, &str, u64) -> Value),
+            ("abort-uploads", self.abort_uploads, abort_uploads_rule),
         ] {
             let Some(OrOff(days)) = days else { continue };
-            let (id, filter) = (self.rule_id(flag), json!({ "Prefix": self.prefix }));
-            let rule =
-                days.map(|days| json!({ "ID": id, "Status": "Enabled", "Filter": filter, action: { field: days } }));
+            let id = self.rule_id(flag);
+            let rule = days.map(|days| template(&id, &self.prefix, days));
             replace_rule(configuration, "Rules", ("ID", &id), rule);
         }
     }
@@ -340,14 +337,7 @@ impl BucketSetArgs {
     fn change_events(&self, configuration: &mut Value) {
         let Some(OrOff(webhook)) = &self.notify else { return };
         let id = self.rule_id("notify");
-        let rule = webhook.as_ref().map(|webhook| {
-            json!({
-                "Id": id,
-                "QueueArn": format!("arn:aws:sqs:::{webhook}"),
-                "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*"],
-                "Filter": { "Key": { "FilterRules": [{ "Name": "prefix", "Value": self.prefix }] } },
-            })
-        });
+        let rule = webhook.as_ref().map(|webhook| event_rule(&id, &self.prefix, webhook));
         replace_rule(configuration, "QueueConfigurations", ("Id", &id), rule);
     }
 
@@ -364,17 +354,8 @@ impl BucketSetArgs {
             }
             return;
         };
-        let destination = json!({ "Bucket": format!("arn:aws:s3:::{bucket}") });
-        let rule = json!({
-            "ID": id,
-            "Status": "Enabled",
-            // Of two rules whose prefixes overlap, the more specific one decides.
-            "Priority": self.prefix.len(),
-            "Filter": { "Prefix": self.prefix },
-            "Destination": destination,
-            "DeleteMarkerReplication": { "Status": "Enabled" },
-            "DeleteReplication": { "Status": if self.replicate_removals { "Enabled" } else { "Disabled" } },
-        });
+        let rule = replication_rule(&id, &self.prefix, bucket, self.replicate_removals);
+        let destination = rule["Destination"].clone();
         replace_rule(configuration, "Rules", ("ID", &id), Some(rule));
         // A bucket has one target, so its other rules follow.
         for rule in configuration["Rules"].as_array_mut().into_iter().flatten() {
@@ -385,11 +366,7 @@ impl BucketSetArgs {
 
     fn change_encryption(&self, configuration: &mut Value) {
         let Some(OrOff(key)) = &self.encrypt else { return };
-        let by_default = match key.as_deref() {
-            None => Value::Null,
-            Some("") => json!({ "SSEAlgorithm": "AES256" }),
-            Some(name) => json!({ "SSEAlgorithm": "aws:kms", "KMSMasterKeyID": name }),
-        };
+        let by_default = json!(key.as_deref().map(default_encryption));
         let mut rule = configuration["Rules"][0].clone();
         set(&mut rule, "ApplyServerSideEncryptionByDefault", by_default);
         *configuration = json!((!rule.is_null()).then(|| json!({ "Rules": [rule] })));

@@ -1,4 +1,4 @@
-//! The commands `cluster …`, and those that ask all nodes or find some: `repair` and `locate`.
+//! The commands `cluster …`, and those that ask all nodes or find some: `repair`, `top` and `locate`.
 
 mod free_space;
 mod join_token;
@@ -6,6 +6,8 @@ mod layout;
 pub mod locate;
 mod member_endpoints;
 pub mod repair;
+mod space;
+pub mod top;
 
 use std::collections::BTreeSet;
 
@@ -36,6 +38,11 @@ pub enum ClusterCommand {
     /// Say how the cluster is, and what to do. Exit code 4 if a node, disk, clock or certificate has
     /// failed or requests are refused, 1 if data may be lost
     Status {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Say how much is stored, how much more fits, and for how long
+    Space {
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -76,6 +83,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
     match command {
         ClusterCommand::Members { rest } => members(&rest, json).await,
         ClusterCommand::Status { rest } => status(&rest, json).await,
+        ClusterCommand::Space { rest } => space::run(&rest, json).await,
         ClusterCommand::Token { rest } => join_token::run(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,

@@ -2,6 +2,7 @@
 //!
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
+mod buckets;
 mod imports;
 mod layout;
 mod orphans;
@@ -16,7 +17,6 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
 use holdfast_core::node::RoundStats;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
@@ -24,12 +24,15 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_node::cluster::LeaseStats;
 use holdfast_objects::access::Caller;
 use holdfast_objects::admin::backups::history::BackupHistory;
-use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use http::header::CONTENT_TYPE;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::http::{metrics_page, request_stats};
 use crate::rest::App;
+use crate::rest::problem_responses::BadRequest;
+use crate::rest::query::Query;
 use crate::status::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
 use crate::status::view_json::{soundness_name, state_name};
 use page::MetricsPage;
@@ -39,17 +42,28 @@ pub(crate) use orphans::OrphanGauge;
 /// Buckets that are not counted within this timeout are left out. Prometheus gives a scrape 10 s by
 /// default.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
-const COUNTS_AT_ONCE: usize = 8;
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct MetricsQuery {
+    /// `false` leaves out the sizes of buckets and users, which every scrape counts in the whole cluster
+    #[param(nullable = false)]
+    sizes: Option<bool>,
+}
 
 /// Get metrics for Prometheus
 ///
 /// Needs no credentials. With the admin token or a key without a policy, the page also has the
-/// objects and bytes of each bucket that the client may list.
+/// requests, objects and bytes of each bucket.
 #[utoipa::path(
-    get, path = "/metrics", operation_id = "metrics", tag = "health", security(()),
-    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
+    get, path = "/metrics", operation_id = "metrics", tag = "health", security(()), params(MetricsQuery),
+    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"), BadRequest)
 )]
-pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> Response {
+pub(crate) async fn read(
+    State(app): App,
+    caller: Option<Extension<Caller>>,
+    Query(query): Query<MetricsQuery>,
+) -> Response {
     let (view, health) = app.watch.state().recent_health().await;
     let mut page = MetricsPage(metrics_page());
     page.labelled("holdfast_build_info", "Always 1.", "version", [(VERSION, 1)]);
@@ -62,6 +76,13 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     }
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
+    if let Some(room) = app.watch.state().room(&health) {
+        page.single(
+            "holdfast_room_bytes",
+            "Estimate of the bytes of objects that still fit into the cluster.",
+            room.bytes,
+        );
+    }
     write_load(&mut page, &view);
     write_leases(&mut page, app.backend.client.lease_stats());
     let repair = app.backend.server.node().map(|node| node.repair_report());
@@ -96,8 +117,11 @@ pub(crate) async fn read(State(app): App, caller: Option<Extension<Caller>>) -> 
     process::write(&mut page);
     // Anonymous clients must neither learn the names of buckets nor make the whole cluster count objects.
     if let Some(caller) = caller {
-        write_buckets(&mut page, &app.backend).await;
-        users::write(&mut page, &app.backend, &caller).await;
+        buckets::write_requests(&mut page, &app.backend);
+        if query.sizes != Some(false) {
+            buckets::write_sizes(&mut page, &app.backend).await;
+            users::write(&mut page, &app.backend, &caller).await;
+        }
     }
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
 }
@@ -340,31 +364,5 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
         "holdfast_repair_unhealed",
         "Objects that the last repair could not restore.",
         repair.unhealed,
-    );
-}
-
-async fn write_buckets(page: &mut MetricsPage, backend: &Backend) {
-    // The buckets come from this node's registry: a scrape must not wait for a majority.
-    let registry = backend.client.registry();
-    // We evaluate no policy, or a team could hide its bucket from monitoring. The filter drops internal
-    // buckets, whose names are invalid for clients.
-    let of_clients = registry
-        .buckets()
-        .filter(|bucket| holdfast_s3::model::names::check_bucket_name(&bucket.name).is_ok());
-    let counting = of_clients.map(|bucket| async {
-        let count = backend.client.count(bucket.settings).await.ok()?;
-        Some((bucket.name.as_str(), count))
-    });
-    let counting: Vec<_> = counting.collect();
-    let counted = stream::iter(counting).buffer_unordered(COUNTS_AT_ONCE);
-    let counts: Vec<_> = counted.take_until(tokio::time::sleep(COUNTED_WITHIN)).collect().await;
-    let objects = counts.iter().flatten().map(|(name, count)| (*name, count.objects));
-    page.labelled("holdfast_bucket_objects", "Objects in the bucket.", "bucket", objects);
-    let bytes = counts.iter().flatten().map(|(name, count)| (*name, count.bytes));
-    page.labelled(
-        "holdfast_bucket_bytes",
-        "Size of the bucket's objects and their siblings. Replicas are not counted.",
-        "bucket",
-        bytes,
     );
 }

@@ -19,14 +19,33 @@ impl MetricsPage {
         label: &str,
         samples: impl IntoIterator<Item = (&'a str, V)>,
     ) {
+        self.with_labels(
+            name,
+            help,
+            [label],
+            samples.into_iter().map(|(key, value)| ([key], value)),
+        );
+    }
+
+    /// A family with one sample for each combination of the values of several labels.
+    pub(crate) fn with_labels<'a, V: Display, const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        samples: impl IntoIterator<Item = ([&'a str; N], V)>,
+    ) {
         // Two members may have the same name, and Prometheus refuses a series that comes twice.
         let samples = std::collections::BTreeMap::from_iter(samples);
         if !samples.is_empty() {
             self.head(name, help);
         }
-        for (key, value) in samples {
-            let key = key.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            let _ = writeln!(self.0, "{name}{{{label}=\"{key}\"}} {value}");
+        for (keys, value) in samples {
+            let pairs = labels.iter().zip(keys).map(|(label, key)| {
+                let key = key.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+                format!("{label}=\"{key}\"")
+            });
+            let _ = writeln!(self.0, "{name}{{{}}} {value}", Vec::from_iter(pairs).join(","));
         }
     }
 

@@ -137,7 +137,7 @@ impl Planner<'_> {
             );
         }
         if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
-            plan.omit("logging", "its access logging: Holdfast writes no logs into buckets");
+            plan.omit("logging", "its access logging: turn it on here with PutBucketLogging, once its target exists");
         }
         let uploads = self
             .source

@@ -1,0 +1,140 @@
+//! Names the operation of a REST request for the audit log. The name comes from the route's id in the OpenAPI document,
+//! so a new route is recorded without further work.
+//!
+//! The router could not tell us, because a request with wrong credentials never reaches it.
+
+use std::sync::LazyLock;
+
+use holdfast_s3::encoding::url;
+use http::header::{AUTHORIZATION, COOKIE};
+use http::{HeaderMap, Method};
+
+use crate::http::{AuditedAs, AuditedRequest};
+
+/// Where S3 has the same operation, its name is used, so that one search finds both.
+const S3_NAMES: &[(&str, &str)] = &[
+    ("read_object", "GetObject"),
+    ("read_part", "GetObject"),
+    ("look_at_object", "HeadObject"),
+    ("post_object", "PutObject"),
+    ("post_form", "PutObject"),
+    ("put_part", "UploadPart"),
+    ("write_part", "UploadPart"),
+    ("give_up_upload", "AbortMultipartUpload"),
+    ("list_versions", "ListObjectVersions"),
+    ("create_named_bucket", "CreateBucket"),
+    ("bucket_policy", "GetBucketPolicy"),
+    ("replace_bucket_policy", "PutBucketPolicy"),
+    ("remove_bucket_policy", "DeleteBucketPolicy"),
+];
+const SENSITIVE_READS: &[&str] = &["backup_settings", "remote_key", "search_audit"];
+
+struct AuditedRoute {
+    method: Method,
+    segments: Vec<String>,
+    operation: String,
+    kind: AuditedAs,
+}
+
+/// Routes with more literal segments come first, as in the router.
+static ROUTES: LazyLock<Vec<AuditedRoute>> = LazyLock::new(|| {
+    let mut routes = vec![
+        AuditedRoute::new(Method::POST, "/console/session", "sign_in"),
+        AuditedRoute::new(Method::PUT, "/console/providers/{name}", "sign_in"),
+        AuditedRoute::new(Method::DELETE, "/console/session", "sign_out"),
+        AuditedRoute::new(Method::POST, "/console/session/key", "get_session_key"),
+    ];
+    let paths = super::resources().into_openapi().paths.paths;
+    for (path, item) in paths.into_iter().filter(|(path, _)| path.starts_with("/v1/")) {
+        for (method, operation) in [
+            (Method::HEAD, item.head.or_else(|| item.get.clone())),
+            (Method::GET, item.get),
+            (Method::PUT, item.put),
+            (Method::POST, item.post),
+            (Method::DELETE, item.delete),
+            (Method::PATCH, item.patch),
+        ] {
+            let id = operation.and_then(|operation| operation.operation_id);
+            routes.extend(id.map(|id| AuditedRoute::new(method, &path, &id)));
+        }
+    }
+    routes.sort_by_key(|route| route.segments.iter().filter(|segment| segment.starts_with('{')).count());
+    routes
+});
+
+impl AuditedRoute {
+    fn new(method: Method, path: &str, id: &str) -> Self {
+        let capitalized = |word: &str| word[..1].to_uppercase() + &word[1..];
+        let operation = match S3_NAMES.iter().find(|(ours, _)| *ours == id) {
+            Some((_, name)) => (*name).to_owned(),
+            None => id.split('_').map(capitalized).collect(),
+        };
+        let kind = match id {
+            _ if SENSITIVE_READS.contains(&id) => AuditedAs::SensitiveRead,
+            _ if method.is_safe() || id.starts_with("preview_") || id == "export_bodies" => AuditedAs::Read,
+            _ => AuditedAs::Write,
+        };
+        Self {
+            method,
+            segments: path.split('/').map(str::to_owned).collect(),
+            operation,
+            kind,
+        }
+    }
+
+    /// `None` if the path is not of this route. Otherwise the name in it that is neither a bucket nor an object key.
+    fn subject_in<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let (mut given, mut subject) = (path.split('/'), "");
+        for segment in &self.segments {
+            match (segment.as_str(), given.next()?) {
+                (rest, first) if rest.starts_with("{*") => {
+                    return (!first.is_empty() || given.next().is_some()).then_some(subject);
+                }
+                ("{bucket}", _) => {}
+                (parameter, name) if parameter.starts_with('{') => subject = name,
+                (literal, text) if literal == text => {}
+                _ => return None,
+            }
+        }
+        given.all(str::is_empty).then_some(subject)
+    }
+}
+
+/// `None` for health checks, metrics, the files of the console, and paths that do not exist.
+pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Option<AuditedRequest> {
+    let mut routes = ROUTES.iter().filter(|route| route.method == method);
+    let (route, subject) = routes.find_map(|route| Some((route, route.subject_in(path)?)))?;
+    let has_session = headers.contains_key(COOKIE) && !headers.contains_key(AUTHORIZATION);
+    Some(AuditedRequest {
+        front_end: if has_session || path.starts_with("/console") { "console" } else { "rest" },
+        kind: route.kind,
+        operation: route.operation.clone(),
+        subject: url::decode(subject).unwrap_or(subject.into()).into_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderMap, Method};
+
+    use super::describe;
+
+    #[test]
+    fn a_path_names_its_operation_and_subject() {
+        let named = |method, path| {
+            let described = describe(&method, path, &HeaderMap::new())?;
+            Some(format!("{} {}", described.operation, described.subject))
+        };
+        for (method, path, expected) in [
+            (Method::GET, "/v1/buckets/b/objects/a/b", Some("GetObject ")),
+            (Method::GET, "/v1/buckets/b/objects//", Some("GetObject ")),
+            (Method::GET, "/v1/buckets/b/objects/", Some("ListObjects ")),
+            (Method::PUT, "/v1/keys/a%20b/policy", Some("ReplaceKeyPolicy a b")),
+            (Method::POST, "/console/session", Some("SignIn ")),
+            (Method::GET, "/console/session", None),
+            (Method::GET, "/metrics", None),
+        ] {
+            assert_eq!(named(method, path).as_deref(), expected, "{path}");
+        }
+    }
+}

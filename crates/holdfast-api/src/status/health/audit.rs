@@ -1,0 +1,20 @@
+//! Findings about the audit log and the server access logs of buckets. Each member raises the conditions of its own
+//! records, and the member that delivers the log raises that of the target.
+
+use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::status::wording::counted;
+
+impl ClusterHealth<'_> {
+    pub(super) fn audit_findings(&self) -> Vec<HealthFinding> {
+        // All members mostly have the same cause, so one is named.
+        let cause = |kind| self.raised(kind).first().map(|(_, raised)| raised.detail.clone());
+        let failing = cause(FindingKind::AuditFailing)
+            .map(|cause| FindingKind::AuditFailing.says(format!("Audit records are waiting: {cause}.")));
+        let dropped = self.total_of(FindingKind::AuditDropped).zip(cause(FindingKind::AuditDropped));
+        let dropped = dropped.map(|((count, _), cause)| {
+            let records = counted(count, "log record was", "log records were");
+            FindingKind::AuditDropped.says(format!("{records} dropped lately: {cause}."))
+        });
+        failing.into_iter().chain(dropped).collect()
+    }
+}

@@ -1,0 +1,106 @@
+//! Adds to the audit record of a request what only this crate knows: who the client is, and which keys it has touched.
+//!
+//! Each function does nothing if the request has no trail.
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_s3::error::S3Error;
+use holdfast_s3::model::versions::VersionName;
+
+use super::{Caller, RequestSource};
+use crate::audit_record::AuditRecord;
+use crate::backend::Backend;
+use crate::error::OperationError;
+
+impl RequestSource {
+    pub(crate) const fn is_audited(&self) -> bool {
+        self.trail.is_some()
+    }
+
+    /// Edits the request's audit record.
+    pub fn audit(&self, change: impl FnOnce(&mut AuditRecord)) {
+        if let Some(trail) = &self.trail {
+            trail.edit(change);
+        }
+    }
+
+    /// Records that this client has sent the request.
+    pub fn audit_client(&self, caller: &Caller) {
+        let Some(trail) = &self.trail else { return };
+        trail.set_signature(caller.source.signature);
+        trail.edit(|record| {
+            record.claimed_key.clear();
+            record.principal.clone_from(&caller.principal);
+            record.user = caller.user.as_deref().unwrap_or_default().to_owned();
+            record.roles = caller.roles.iter().map(|role| role.to_string()).collect();
+            record.session = (caller.temporary.as_ref()).map_or_else(String::new, |key| key.token.name.clone());
+        });
+    }
+}
+
+impl Backend {
+    /// Records one key of a request whose own record names only the bucket, such as a zip download.
+    pub async fn audit_key(
+        &self,
+        caller: &Caller,
+        operation: &'static str,
+        (bucket, key): (&str, &str),
+        error: Option<&OperationError>,
+    ) {
+        if caller.source.is_audited()
+            && let Ok(Some(bucket)) = self.unjudged_bucket(caller, bucket).await
+        {
+            let audited = AuditedKey {
+                operation,
+                bucket: &bucket,
+                key,
+                version: None,
+            };
+            audited.record(self, caller, error.map_or(Ok(None), Err));
+        }
+    }
+}
+
+/// What a request has done to one key, or tried to.
+#[derive(Clone, Copy)]
+pub(crate) struct AuditedKey<'a> {
+    pub(crate) operation: &'static str,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) key: &'a str,
+    pub(crate) version: Option<&'a VersionName>,
+}
+
+impl<'a> AuditedKey<'a> {
+    pub(crate) const fn deletion(bucket: &'a Bucket, key: &'a str, version: Option<&'a VersionName>) -> Self {
+        Self {
+            operation: "DeleteObject",
+            bucket,
+            key,
+            version,
+        }
+    }
+
+    /// `outcome` has the size of a new object.
+    pub(crate) fn record(self, backend: &Backend, caller: &Caller, outcome: Result<Option<u64>, &OperationError>) {
+        let Some(trail) = &caller.source.trail else { return };
+        let error = outcome.err().map(|error| S3Error::from(error.clone()).code);
+        let record = AuditRecord {
+            operation: self.operation.to_owned(),
+            key: self.key.to_owned(),
+            version: self.version.map(ToString::to_string).unwrap_or_default(),
+            size: outcome.ok().flatten(),
+            status: error.map_or(200, |code| code.status().as_u16()),
+            error: error.map(|code| code.name().to_owned()).unwrap_or_default(),
+            ..AuditRecord::default()
+        };
+        trail.touch(backend, self.bucket, record);
+    }
+
+    /// `logged_as` is the operation in the bucket's server access log, if the job appears there.
+    pub(crate) fn record_job(self, backend: &Backend, job: &str, logged_as: Option<&str>) {
+        backend.audit_job(Some(self.bucket), logged_as, || AuditRecord {
+            key: self.key.to_owned(),
+            version: self.version.map(ToString::to_string).unwrap_or_default(),
+            ..AuditRecord::of_job(job, self.operation)
+        });
+    }
+}

@@ -1,0 +1,157 @@
+//! The server access logs of buckets, which S3's `PutBucketLogging` turns on.
+//!
+//! **Invariant**: a log goes only to a bucket of the same owner. Each delivery checks that again, because buckets change
+//! owners, and their names are used again.
+//!
+//! **Weak**: as in AWS, delivery is best effort. Lines that the target refuses are counted and dropped, because keeping
+//! them would let a full bucket take memory or disk space without a limit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::BucketId;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::random::unique_id;
+use holdfast_s3::configuration::logging::{BucketLogging, LOGGING, LogTarget};
+use holdfast_s3::error::ErrorCode::InvalidTargetBucketForLogging;
+use holdfast_s3::model::names::check_bucket_name;
+use holdfast_s3::server_access_log::ServerAccessLine;
+
+use super::{cause_of, put_log_object, require_writable};
+use crate::access::{Caller, WantedAction};
+use crate::backend::{AuditEntry, Backend};
+use crate::buckets::versioning::require_versions_level;
+use crate::error::{BackendResult, OperationError};
+
+const DAY_MS: u64 = 86_400_000;
+const DELIVERIES_AT_ONCE: usize = 8;
+/// A write that the cluster could not take is repeated after each of these pauses.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
+
+/// Turns the server access log of a bucket on or off. The caller must be allowed to write the log objects itself.
+pub async fn change_logging(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: &Bucket,
+    document: Option<&str>,
+) -> BackendResult<()> {
+    let logging = document.map(|document| backend.parsed::<BucketLogging>(document.into()));
+    let logging = logging.transpose()?;
+    let Some(target) = logging.as_ref().and_then(|logging| logging.0.as_ref()) else {
+        // Tools turn logging off whenever they manage a bucket, and that must not cost a change of the registry.
+        if backend.configuration_document(bucket, LOGGING).await?.is_none() {
+            return Ok(());
+        }
+        return backend.set_configuration(bucket, LOGGING, None).await;
+    };
+    // An older member would leave its requests out of the log.
+    require_versions_level(backend)?;
+    require_writable(&*target_bucket(backend, bucket, target).await?)?;
+    let key = target.object_key((&bucket.name, &backend.region), unix_ms(), unix_ms(), 0);
+    backend.bucket(caller, &target.bucket, WantedAction::put(&key)).await?;
+    backend.set_configuration(bucket, LOGGING, document).await
+}
+
+/// The bucket of another owner gets the same error as a missing one.
+async fn target_bucket(backend: &Backend, source: &Bucket, target: &LogTarget) -> BackendResult<Arc<Bucket>> {
+    let found = match check_bucket_name(&target.bucket) {
+        Ok(()) => backend.client.bucket(&target.bucket).await?,
+        Err(_) => None,
+    };
+    let own = found.filter(|found| found.access.ownership.user == source.access.ownership.user);
+    own.ok_or_else(|| {
+        let message = "The target bucket for logging does not exist, or has another owner.";
+        let error = InvalidTargetBucketForLogging.because(message);
+        error.with("TargetBucket", &target.bucket).into()
+    })
+}
+
+/// The lines of one write, by bucket and day. Keys that are partitioned by event time hold one day each.
+#[derive(Default)]
+pub(super) struct BucketLogLines(BTreeMap<(BucketId, u64), LogObject>);
+
+struct LogObject {
+    source: Arc<Bucket>,
+    event_ms: u64,
+    text: String,
+    count: u64,
+}
+
+impl BucketLogLines {
+    pub(super) fn add(&mut self, backend: &Backend, entry: &AuditEntry) {
+        let (Some((source, details)), record) = (entry.access.as_deref(), &entry.record) else {
+            return;
+        };
+        let event_ms = (entry.at_us / 1_000).saturating_sub(details.total_ms.unwrap_or(0));
+        let object = self.0.entry((source.settings.id, event_ms / DAY_MS));
+        let object = object.or_insert_with(|| LogObject {
+            source: Arc::clone(source),
+            event_ms,
+            text: String::new(),
+            count: 0,
+        });
+        let is_whole_read = record.operation == "GetObject" && record.status == 200;
+        let line = ServerAccessLine {
+            bucket_owner: backend.owner_id(&source.access.ownership),
+            bucket: &source.name,
+            received_ms: event_ms,
+            address: &record.address,
+            requester: &record.principal,
+            request_id: &record.request_id,
+            operation: &details.operation,
+            key: &record.key,
+            request: &details.request,
+            status: record.status,
+            error: &record.error,
+            bytes_sent: record.bytes_out,
+            object_size: record.size.or(is_whole_read.then_some(record.bytes_out)),
+            total_ms: details.total_ms,
+            referer: &details.referer,
+            user_agent: &details.user_agent,
+            version: &record.version,
+            signature: details.signature,
+            host: &details.host,
+            tls_version: details.tls_version,
+        };
+        line.write(&mut object.text);
+        object.count += 1;
+    }
+
+    /// Returns how many lines were dropped, for each cause.
+    pub(super) async fn deliver(self, backend: &Backend) -> Vec<(u64, String)> {
+        let deliveries: Vec<_> = self.0.into_values().map(|object| object.deliver(backend)).collect();
+        let outcomes = stream::iter(deliveries).buffer_unordered(DELIVERIES_AT_ONCE);
+        outcomes.collect::<Vec<_>>().await.into_iter().flatten().collect()
+    }
+}
+
+impl LogObject {
+    async fn deliver(mut self, backend: &Backend) -> Option<(u64, String)> {
+        let body = Bytes::from(std::mem::take(&mut self.text));
+        let (name, mut pauses) = ((unix_ms(), unique_id() as u64), RETRY_PAUSES.into_iter());
+        loop {
+            let error = self.put(backend, name, body.clone()).await.err()?;
+            match (&error, pauses.next()) {
+                (OperationError::Read(_) | OperationError::Write(_), Some(pause)) => tokio::time::sleep(pause).await,
+                _ => {
+                    let why = format!("the access log of {}: {}", self.source.name, cause_of(error));
+                    return Some((self.count, why));
+                }
+            }
+        }
+    }
+
+    async fn put(&self, backend: &Backend, (delivery_ms, unique): (u64, u64), body: Bytes) -> BackendResult<()> {
+        let logging = backend.rules_of::<BucketLogging>(&self.source).await?;
+        let Some(target) = logging.as_ref().and_then(|logging| logging.0.as_ref()) else {
+            return Ok(());
+        };
+        let bucket = target_bucket(backend, &self.source, target).await?;
+        let key = target.object_key((&self.source.name, &backend.region), self.event_ms, delivery_ms, unique);
+        put_log_object(backend, &bucket, &key, ("content-type", "text/plain"), body).await
+    }
+}

@@ -1,0 +1,249 @@
+//! Stores the load of the last day and the stored bytes of the last weeks in a hidden bucket, so that they survive
+//! restarts and every server shows the same (decision 49).
+//!
+//! Each run of a server writes a record of its own for each day (`day_record.rs`), so no write conflicts with another.
+//! `stored_bytes.rs` has the one record that all share. If two servers write it at once, one sample is lost.
+//!
+//! **Invariant**: a server that has had no request for an hour has no timer here, and writes nothing.
+//!
+//! **Weak**: a server that is killed loses the load of its last minutes.
+
+mod day_record;
+mod stored_bytes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::wire::request::PutValue;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_node::random::unique_id;
+use tokio::sync::Mutex;
+use tracing::debug;
+
+use crate::backend::Backend;
+use crate::buckets::counts::count_buckets;
+use crate::error::BackendResult;
+use crate::hidden_buckets::USAGE_BUCKET;
+use crate::imports::state::{read_entry, write_entry};
+use crate::listing::{page_of_keys, visible_in};
+use crate::queues::write_queue;
+use day_record::{DayRecord, STEPS_PER_DAY, STEPS_PER_HOUR};
+
+pub use day_record::LastDay;
+pub use stored_bytes::{StoredBytes, StoredGrowth};
+
+const LOAD_PREFIX: &str = "load/";
+const STORED_KEY: &str = "stored";
+/// Unless somebody asks for the history, its bucket is created only this many steps after the first request. So a
+/// cluster that is started for a test stores nothing but what the test writes.
+const CREATED_AFTER_STEPS: u32 = 3;
+const READS_AT_ONCE: usize = 16;
+
+pub struct UsageHistory {
+    backend: Arc<Backend>,
+    /// Distinguishes the records of this run of this server from all others.
+    writer: u128,
+    /// This run's records of today and yesterday, each with whether it has changed since it was written. The lock is
+    /// held during a write, so that an older record never replaces a newer one.
+    days: Mutex<BTreeMap<u64, (DayRecord, bool)>>,
+}
+
+impl UsageHistory {
+    pub fn new(backend: Arc<Backend>) -> Self {
+        Self {
+            backend,
+            writer: unique_id(),
+            days: Mutex::default(),
+        }
+    }
+
+    pub fn step_ms(&self) -> u64 {
+        (self.backend.usage_day_ms / STEPS_PER_DAY).max(1)
+    }
+
+    pub fn day_ms(&self) -> u64 {
+        self.step_ms() * STEPS_PER_DAY
+    }
+
+    /// Saves the load after each step in which this server had requests. It never returns.
+    pub async fn record(&self) {
+        let step = Duration::from_millis(self.step_ms());
+        // Servers write at different times, so that only the first one counts the buckets.
+        let offset = Duration::from_millis((self.writer % u128::from(self.step_ms().div_ceil(2))) as u64);
+        let hour = step * STEPS_PER_HOUR as u32;
+        let (mut first_request, mut sampled) = (None, None::<Instant>);
+        let has_load = || self.backend.load.has_unsaved.notified();
+        has_load().await;
+        loop {
+            let first_request = *first_request.get_or_insert_with(Instant::now);
+            let bucket = loop {
+                tokio::time::sleep(Duration::from_millis(self.step_ms() - unix_ms() % self.step_ms())).await;
+                self.collect(&mut *self.days.lock().await);
+                tokio::time::sleep(offset).await;
+                let may_create = first_request.elapsed() >= step * CREATED_AFTER_STEPS;
+                match self.write_changed(&mut *self.days.lock().await, may_create).await {
+                    Ok(Some(bucket)) => break bucket,
+                    Ok(None) => {}
+                    Err(error) => debug!(?error, "the usage history is saved later"),
+                }
+            };
+            if sampled.is_none_or(|at| at.elapsed() >= hour) {
+                sampled = Some(Instant::now());
+                self.sample(&bucket).await;
+            }
+            // Without a sample after the last write, the forecast would count that write as recent growth for ever.
+            if tokio::time::timeout(hour, has_load()).await.is_err() {
+                self.sample(&bucket).await;
+                has_load().await;
+            }
+        }
+    }
+
+    async fn sample(&self, bucket: &Bucket) {
+        if let Err(error) = self.sample_and_expire(bucket).await {
+            debug!(?error, "the stored bytes are sampled later");
+        }
+    }
+
+    /// Saves this server's load now, because somebody wants to see it.
+    pub async fn save(&self) -> BackendResult<()> {
+        self.save_unsaved(true).await
+    }
+
+    /// Saves this server's load before it stops, if the cluster keeps a history already.
+    pub async fn save_at_end(&self) -> BackendResult<()> {
+        self.save_unsaved(false).await
+    }
+
+    async fn save_unsaved(&self, may_create: bool) -> BackendResult<()> {
+        let mut days = self.days.lock().await;
+        self.collect(&mut days);
+        if days.values().any(|(_, has_changed)| *has_changed) {
+            self.write_changed(&mut days, may_create).await?;
+        }
+        Ok(())
+    }
+
+    fn collect(&self, days: &mut BTreeMap<u64, (DayRecord, bool)>) {
+        if let Some(load) = self.backend.load.take_unsaved() {
+            let step = load.since_ms / self.step_ms();
+            let (record, has_changed) = days.entry(step / STEPS_PER_DAY).or_default();
+            record.add(step % STEPS_PER_DAY, load.buckets);
+            *has_changed = true;
+        }
+        let today = unix_ms() / self.day_ms();
+        days.retain(|day, _| day.abs_diff(today) <= 1);
+    }
+
+    /// Returns the bucket. `None`: it does not exist, so nothing was written.
+    async fn write_changed(
+        &self,
+        days: &mut BTreeMap<u64, (DayRecord, bool)>,
+        may_create: bool,
+    ) -> BackendResult<Option<Arc<Bucket>>> {
+        let bucket = match self.bucket().await? {
+            Some(bucket) => bucket,
+            None if may_create && !self.awaits_upgrade() => self.create_bucket().await?,
+            None => return Ok(None),
+        };
+        for (day, (record, has_changed)) in days.iter_mut().filter(|(_, (_, has_changed))| *has_changed) {
+            let key = format!("{}{:032x}", self.prefix_of(*day), self.writer);
+            write_entry(&self.backend, &bucket, &key, &*record).await?;
+            *has_changed = false;
+        }
+        Ok(Some(bucket))
+    }
+
+    async fn bucket(&self) -> BackendResult<Option<Arc<Bucket>>> {
+        // A node knows all buckets, so it need not ask a majority whether this one exists.
+        Ok(match self.backend.server.node() {
+            Some(_) => self.backend.client.registry().bucket(USAGE_BUCKET).cloned(),
+            None => self.backend.client.bucket(USAGE_BUCKET).await?,
+        })
+    }
+
+    /// Whether the bucket must not be created yet, because an older release would list it among those of clients.
+    pub fn awaits_upgrade(&self) -> bool {
+        let node = self.backend.server.node().and_then(|node| node.running());
+        self.backend.client.registry().bucket(USAGE_BUCKET).is_none()
+            && (!self.backend.server.members_without_versions().is_empty()
+                || node.is_some_and(|node| node.has_gateway_without_versions()))
+    }
+
+    async fn create_bucket(&self) -> BackendResult<Arc<Bucket>> {
+        // Without stand-ins there are no hints, which the status would report as writes that wait for a node.
+        let new = CreateBucket {
+            sloppy: Some(false),
+            ..CreateBucket::default()
+        };
+        Ok(self.backend.client.create_bucket(USAGE_BUCKET, new).await?.bucket)
+    }
+
+    fn prefix_of(&self, day: u64) -> String {
+        format!("{LOAD_PREFIX}{:015}/", day * self.day_ms())
+    }
+
+    /// Samples the stored bytes and deletes old records, unless another server has done so within the last hour.
+    async fn sample_and_expire(&self, bucket: &Bucket) -> BackendResult<()> {
+        let (client, now_ms) = (&self.backend.client, unix_ms());
+        let mut stored: StoredBytes = read_entry(&self.backend, bucket, STORED_KEY).await?.unwrap_or_default();
+        let is_recent = |(at_ms, _): &(u64, u64)| at_ms.abs_diff(now_ms) < self.step_ms() * STEPS_PER_HOUR;
+        if stored.samples.last().is_some_and(is_recent) {
+            return Ok(());
+        }
+        let yesterday = self.prefix_of((now_ms / self.day_ms()).saturating_sub(1));
+        for key in self
+            .keys(bucket, LOAD_PREFIX)
+            .await?
+            .iter()
+            .filter(|key| **key < yesterday)
+        {
+            write_queue(client, USAGE_BUCKET, key, PutValue::Deletion).await?;
+        }
+        let buckets = client.buckets().await?;
+        let hour = Duration::from_secs(3_600);
+        let sizes = count_buckets(&self.backend, &buckets, hour).await;
+        // A sum that lacks a bucket would look like shrinking.
+        if sizes.uncounted == 0 {
+            stored.add(now_ms, sizes.total().bytes, self.day_ms());
+            write_entry(&self.backend, bucket, STORED_KEY, &stored).await?;
+        }
+        Ok(())
+    }
+
+    async fn keys(&self, bucket: &Bucket, prefix: &str) -> BackendResult<Vec<String>> {
+        let (mut keys, mut after) = (Vec::new(), String::new());
+        loop {
+            let page = page_of_keys(&self.backend.client, bucket, prefix, &after).await?;
+            keys.extend(visible_in(&page).map(|object| object.key.to_owned()));
+            match page.next {
+                Some(next) => after = next,
+                None => return Ok(keys),
+            }
+        }
+    }
+
+    /// What all servers have saved.
+    pub async fn read(&self) -> BackendResult<(LastDay, StoredBytes)> {
+        let step = unix_ms() / self.step_ms();
+        let mut last_day = LastDay::until(step);
+        let Some(bucket) = self.backend.client.bucket(USAGE_BUCKET).await? else {
+            return Ok((last_day, StoredBytes::default()));
+        };
+        let (backend, bucket) = (&*self.backend, &*bucket);
+        for day in last_day.first_step / STEPS_PER_DAY..=step / STEPS_PER_DAY {
+            let keys = stream::iter(self.keys(bucket, &self.prefix_of(day)).await?);
+            let reads = keys.map(|key| async move { read_entry::<DayRecord>(backend, bucket, &key).await });
+            let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
+            while let Some(record) = records.try_next().await? {
+                last_day.add(day, record.unwrap_or_default());
+            }
+        }
+        let stored = read_entry(backend, bucket, STORED_KEY).await?;
+        Ok((last_day, stored.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,204 @@
+//! Turns a file's tree into entries, with the secrets and documents that it names, and finds all mistakes that can be
+//! seen without a cluster.
+
+use std::path::Path;
+
+use holdfast_objects::remotes::is_remote_name;
+use holdfast_s3::model::names::{check_bucket_name, check_user_name};
+use holdfast_s3::sts::is_name;
+use serde_json::{Value, json};
+
+use super::grammar::{FieldKind, FieldSpec, default_of, fields_of};
+use super::short_forms::{self, both};
+use super::source::Source;
+use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, suggestion, wrong};
+use super::values::{self, unusable};
+use crate::commands::policy_file;
+use crate::secret_file;
+
+/// Looks up an environment variable.
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+pub fn read(source: &Source, variables: Variables<'_>) -> Result<Sections, Vec<Mistake>> {
+    let mut reader = EntryReader {
+        directory: &source.directory,
+        variables,
+        mistakes: Vec::new(),
+    };
+    let mut sections = Sections::new();
+    for (table, given) in source.tree.as_object().into_iter().flatten() {
+        let mistake = |why: &str, advice: String| Mistake {
+            path: vec![table.clone()],
+            why: why.to_owned(),
+            advice,
+        };
+        match (Section::ALL.into_iter().find(|known| known.name() == table), given) {
+            (None, _) => {
+                let advice = suggestion(table, Section::ALL.map(Section::name));
+                reader.mistakes.push(mistake("there is no such table", advice));
+            }
+            (_, Value::Null) => {}
+            (Some(section), _) if section.is_single() => {
+                sections.insert(section, [(String::new(), reader.entry(section, "", given))].into());
+            }
+            (Some(section), Value::Object(entries)) => {
+                let read = |(name, given): (&String, &Value)| (name.clone(), reader.entry(section, name, given));
+                sections.insert(section, entries.iter().map(read).collect::<Entries>());
+            }
+            _ => {
+                let advice = format!("write one table for each, such as [{table}.NAME]");
+                reader.mistakes.push(mistake("it is not a table of names", advice));
+            }
+        }
+    }
+    if reader.mistakes.is_empty() {
+        Ok(sections)
+    } else {
+        Err(reader.mistakes)
+    }
+}
+
+struct EntryReader<'a> {
+    directory: &'a Path,
+    variables: Variables<'a>,
+    mistakes: Vec<Mistake>,
+}
+
+impl EntryReader<'_> {
+    fn entry(&mut self, section: Section, name: &str, given: &Value) -> Entry {
+        let (mut entry, mut found) = (Entry::from(json!({})), Vec::new());
+        if let Err(wrong) = check_entry(section, name, given) {
+            self.mistakes.push(Mistake::new(section, name, "", wrong));
+            return entry;
+        }
+        for (spelling, value) in given.as_object().into_iter().flatten() {
+            if let Err(wrong) = self.field(section, spelling, value, &mut entry) {
+                found.push(Mistake::new(section, name, spelling, wrong));
+            }
+        }
+        if found.is_empty()
+            && let Err((field, wrong)) = short_forms::expand(section, name, &mut entry.fields)
+        {
+            found.push(Mistake::new(section, name, field, wrong));
+        }
+        self.mistakes.append(&mut found);
+        entry
+    }
+
+    fn field(&self, section: Section, spelling: &str, given: &Value, entry: &mut Entry) -> Result<(), Wrong> {
+        let (field, suffix) = find_field(section, spelling, given)?;
+        let name = field.name;
+        if given.is_null() {
+            return Ok(());
+        }
+        if entry.fields.get(name).is_some() || entry.unset.contains_key(name) {
+            return Err(both(spelling, &format!("another form of {name}")));
+        }
+        let place = || {
+            let place = given.as_str().filter(|place| !place.is_empty());
+            place.ok_or_else(|| unusable(given, "write the name of a variable or a file, in quotes"))
+        };
+        let value = match suffix {
+            "" if matches!(field.kind, FieldKind::Secret) && *given != false => {
+                let advice = format!("write {name}_env = \"VARIABLE\" or {name}_file = \"PATH\"");
+                return wrong("a secret does not belong into this file", advice);
+            }
+            "" => given.clone(),
+            "_env" => {
+                let variable = check_variable_name(place()?)?;
+                match (self.variables)(variable).filter(|value| !value.trim().is_empty()) {
+                    Some(value) => value.trim().into(),
+                    // Whether the secret is needed depends on what the cluster has.
+                    None if field.kind.is_secret() => {
+                        entry.unset.insert(name, variable.to_owned());
+                        return Ok(());
+                    }
+                    None => return wrong(format!("the variable {variable} is not set"), "set it"),
+                }
+            }
+            _ => self.file_text(field, place()?)?.into(),
+        };
+        let value = values::parse(field.kind, &value)?;
+        let is_reset = value.is_null() && !matches!(field.kind, FieldKind::Flag);
+        entry.fields[name] = if is_reset {
+            default_of(name, &Value::Null)
+        } else {
+            value
+        };
+        Ok(())
+    }
+
+    fn file_text(&self, field: &FieldSpec, path: &str) -> Result<String, Wrong> {
+        let path = self.directory.join(path);
+        let text = if field.kind.is_secret() || matches!(field.kind, FieldKind::KeyId) {
+            secret_file::read(&path)
+        } else {
+            policy_file::text(&path)
+        };
+        let advice = "name a readable text file; a relative path begins at the directory of this file";
+        // A checkout on Windows must not differ from one elsewhere.
+        (text.map(|text| text.replace("\r\n", "\n"))).map_err(|failure| (failure.what, advice.to_owned()))
+    }
+}
+
+/// The value is not quoted, because it may be the secret itself.
+fn check_variable_name(name: &str) -> Result<&str, Wrong> {
+    if name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
+        return Ok(name);
+    }
+    wrong(
+        "it is not the name of a variable",
+        "write only the name, without $ or braces",
+    )
+}
+
+fn check_entry(section: Section, name: &str, given: &Value) -> Result<(), Wrong> {
+    let (is_valid, rule) = match section {
+        Section::Cluster | Section::Audit => (true, ""),
+        Section::Buckets => (
+            check_bucket_name(name).is_ok(),
+            "3 to 63 lower-case letters, digits, dots and dashes",
+        ),
+        Section::Keys => (
+            !name.is_empty() && values::parse(FieldKind::Label, &json!(name)).is_ok(),
+            "1 to 256 characters, without control characters",
+        ),
+        Section::Users => (check_user_name(name).is_ok(), "1 to 63 letters, digits or _.@+-"),
+        Section::Remotes => (is_remote_name(name), "1 to 64 letters, digits or -_."),
+        _ => (is_name(name), "1 to 64 letters, digits or _+=,.@-"),
+    };
+    if !is_valid {
+        return wrong("the name is not valid", format!("use {rule}"));
+    }
+    if !given.is_object() && !given.is_null() {
+        return wrong(
+            "it is not a table",
+            format!("write its fields below [{}]", section.title(name)),
+        );
+    }
+    Ok(())
+}
+
+/// The field of this spelling, and the suffix that follows its name.
+fn find_field(section: Section, spelling: &str, given: &Value) -> Result<(&'static FieldSpec, &'static str), Wrong> {
+    let spellings = || {
+        let fields = fields_of(section).iter();
+        fields.flat_map(|field| {
+            [""].iter()
+                .chain(field.kind.suffixes())
+                .map(move |suffix| (field, *suffix))
+        })
+    };
+    spellings()
+        .find(|(field, suffix)| spelling.strip_prefix(field.name) == Some(suffix))
+        .ok_or_else(|| {
+            let known: Vec<String> = spellings()
+                .map(|(field, suffix)| [field.name, suffix].concat())
+                .collect();
+            let mut advice = suggestion(spelling, known.iter().map(String::as_str));
+            if given.is_object() && advice.starts_with("choose") {
+                advice = format!("if the name has dots, quote it, as in [buckets.\"example.org\"]; or {advice}");
+            }
+            ("there is no such field".to_owned(), advice)
+        })
+}

@@ -1,0 +1,262 @@
+//! Compares a file with a cluster. This is pure: it neither sends a request nor judges whether a change is possible.
+//!
+//! **Invariant**: without pruning, nothing changes that the file does not name. Pruning looks only at the tables that
+//! the file has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use serde_json::{Value, json};
+
+use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of, majority};
+use super::short_forms::take;
+use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EntryAction {
+    Create,
+    Change,
+    Delete,
+    Unchanged,
+    /// The cluster has it, the file does not, and it stays.
+    NotInFile,
+}
+
+/// What becomes of one entry.
+pub struct EntryDifference {
+    pub section: Section,
+    pub name: String,
+    pub action: EntryAction,
+    /// All fields before. Those of a new entry are the defaults.
+    pub old: Value,
+    /// All fields afterwards.
+    pub new: Value,
+    /// The fields that only pruning would reset.
+    pub not_in_file: Vec<&'static str>,
+    /// Why it is not pruned.
+    pub kept_because: Option<String>,
+    /// The secrets whose variable is not set, with the name of that variable.
+    pub unset: BTreeMap<&'static str, String>,
+}
+
+impl EntryDifference {
+    pub fn title(&self) -> String {
+        self.section.title(&self.name)
+    }
+
+    pub fn has_work(&self) -> bool {
+        matches!(
+            self.action,
+            EntryAction::Create | EntryAction::Change | EntryAction::Delete
+        )
+    }
+
+    pub fn changes(&self, field: &str) -> bool {
+        self.old[field] != self.new[field]
+    }
+
+    pub fn changed_fields(&self) -> impl Iterator<Item = &'static FieldSpec> {
+        fields_of(self.section).iter().filter(|field| self.changes(field.name))
+    }
+}
+
+pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Vec<EntryDifference>, Vec<Mistake>> {
+    let (mut all, mut mistakes, none) = (Vec::new(), Vec::new(), Entries::new());
+    for (&section, entries) in declared {
+        let existing = live.sections.get(&section).unwrap_or(&none);
+        let matched = match section {
+            Section::Keys => match_keys(entries, existing, &mut mistakes),
+            _ => entries.keys().map(|name| (name.as_str(), name.as_str())).collect(),
+        };
+        for (name, entry) in entries {
+            let old = matched.get(name.as_str()).and_then(|name| existing.get(*name));
+            for field in old.iter().flat_map(|old| &old.denied) {
+                if entry.fields.get(field).is_some() {
+                    let why = "a policy denies this client to read it".to_owned();
+                    let advice = "leave the field out, or change the policy first".to_owned();
+                    mistakes.push(Mistake::new(section, name, field, (why, advice)));
+                }
+            }
+            all.push(compare_entry(section, name, entry, old, prunes, live.is_operator));
+        }
+        let matched: BTreeSet<&str> = matched.into_values().collect();
+        let others = existing.iter().filter(|(name, _)| !matched.contains(name.as_str()));
+        all.extend(others.filter_map(|(name, old)| undeclared(section, name, old, prunes)));
+    }
+    if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
+}
+
+/// The id for each declared key that has one. A key without a declared id is found by its name.
+fn match_keys<'a>(declared: &'a Entries, live: &'a Entries, mistakes: &mut Vec<Mistake>) -> BTreeMap<&'a str, &'a str> {
+    let claimed: BTreeSet<&str> = declared.values().filter_map(|key| key.fields["id"].as_str()).collect();
+    let mut by_name = BTreeMap::<&str, Vec<&str>>::new();
+    for (id, key) in live.iter().filter(|(id, _)| !claimed.contains(id.as_str())) {
+        let name = key.fields["name"].as_str().unwrap_or_default();
+        by_name.entry(name).or_default().push(id);
+    }
+    let (mut matched, mut seen) = (BTreeMap::new(), BTreeMap::new());
+    for (table, key) in declared {
+        let mut refuse = |why: String, advice: &str| {
+            mistakes.push(Mistake::new(Section::Keys, table, "id", (why, advice.to_owned())));
+        };
+        let (id, name) = (key.fields["id"].as_str(), key.fields["name"].as_str().unwrap_or(table));
+        if let Some(other) = seen.insert(id.ok_or(name), table) {
+            refuse(format!("keys.{other} is the same key"), "give each key its own id");
+        }
+        match (id, by_name.get(name).map_or(&[][..], Vec::as_slice)) {
+            (Some(id), _) | (None, &[id]) => drop(matched.insert(table.as_str(), id)),
+            (None, []) => {}
+            (None, ids) => refuse(
+                format!("several keys have this name: {}", ids.join(", ")),
+                "add the id of the one that you mean",
+            ),
+        }
+    }
+    matched
+}
+
+fn compare_entry(
+    section: Section,
+    name: &str,
+    declared: &Entry,
+    live: Option<&Entry>,
+    prunes: bool,
+    is_operator: bool,
+) -> EntryDifference {
+    let mut wanted = declared.fields.clone();
+    let old = live.map_or_else(|| defaults(section, &declared.fields), |live| live.fields.clone());
+    match section {
+        Section::Buckets => add_implied_fields(name, &mut wanted, &old),
+        Section::Audit => add_implied_audit_fields(&mut wanted),
+        // No route renames a key, and its name means nothing to the cluster.
+        Section::Keys if live.is_some() => drop(take(&mut wanted, "name")),
+        Section::Keys if wanted.get("name").is_none() => wanted["name"] = json!(name),
+        _ => {}
+    }
+    let (mut new, mut not_in_file) = (old.clone(), Vec::new());
+    for field in fields_of(section) {
+        let default = default_of(field.name, &old);
+        let is_surplus = field.life == FieldLife::Pruned
+            && old[field.name] != default
+            && !declared.unset.contains_key(field.name)
+            && (is_operator || !OPERATOR_FIELDS.contains(&field.name));
+        match wanted.get(field.name) {
+            Some(value) => new[field.name] = value.clone(),
+            None if is_surplus && prunes => new[field.name] = default,
+            None if is_surplus => not_in_file.push(field.name),
+            None => {}
+        }
+    }
+    let mut difference = EntryDifference {
+        section,
+        name: name.to_owned(),
+        action: EntryAction::Change,
+        old,
+        new,
+        not_in_file,
+        kept_because: None,
+        unset: declared.unset.clone(),
+    };
+    // A user is only a name on keys, so it is not created.
+    if live.is_none() && section != Section::Users {
+        difference.action = EntryAction::Create;
+    } else if difference.changed_fields().next().is_none() {
+        difference.action = EntryAction::Unchanged;
+    }
+    difference
+}
+
+fn imply(wanted: &mut Value, field: &str, value: Value) {
+    if wanted.get(field).is_none() {
+        wanted[field] = value;
+    }
+}
+
+/// Any option turns the log on, and a log that is off has no options. It has one target at most.
+fn add_implied_audit_fields(wanted: &mut Value) {
+    if *wanted != json!({}) {
+        imply(wanted, "enabled", json!(true));
+    }
+    if wanted.get("enabled") == Some(&Value::Null) {
+        *wanted = defaults(Section::Audit, &Value::Null);
+    }
+    if wanted["bucket"].is_string() {
+        imply(wanted, "webhook", Value::Null);
+    }
+    if wanted["webhook"].is_string() {
+        imply(wanted, "bucket", Value::Null);
+    }
+    if wanted.get("bucket") == Some(&Value::Null) {
+        imply(wanted, "prefix", Value::Null);
+    }
+}
+
+/// Adds what follows from the declared fields of a bucket, so that the preview shows it.
+fn add_implied_fields(name: &str, wanted: &mut Value, old: &Value) {
+    if !wanted["retention"].is_null() {
+        imply(wanted, "object_lock", json!(true));
+    }
+    if wanted["object_lock"] == true {
+        imply(wanted, "versioning", json!(true));
+    }
+    // Versioning never returns to off.
+    if wanted.get("versioning") == Some(&Value::Null) && !old["versioning"].is_null() {
+        wanted["versioning"] = json!("suspended");
+    }
+    if wanted.get("copies").is_some_and(|copies| *copies != old["copies"]) {
+        let quorum = json!(majority(&wanted["copies"]));
+        imply(wanted, "read_quorum", quorum.clone());
+        imply(wanted, "write_quorum", quorum);
+    }
+    if wanted["object_ownership"] == NO_ACLS {
+        imply(wanted, "acl", Value::Null);
+    }
+    if wanted["public"] == false {
+        if is_public_policy(name, &old["policy"]) {
+            imply(wanted, "policy", Value::Null);
+        }
+        if is_public_acl(&old["acl"]) {
+            imply(wanted, "acl", Value::Null);
+        }
+        take(wanted, "public");
+    }
+}
+
+fn undeclared(section: Section, name: &str, live: &Entry, prunes: bool) -> Option<EntryDifference> {
+    if section == Section::Users {
+        let limits = compare_entry(section, name, &Entry::from(json!({})), Some(live), prunes, true);
+        return (limits.has_work() || !limits.not_in_file.is_empty()).then_some(limits);
+    }
+    let is_deleted = prunes && live.kept_because.is_none();
+    Some(EntryDifference {
+        section,
+        name: name.to_owned(),
+        action: if is_deleted {
+            EntryAction::Delete
+        } else {
+            EntryAction::NotInFile
+        },
+        old: live.fields.clone(),
+        new: live.fields.clone(),
+        not_in_file: Vec::new(),
+        kept_because: live.kept_because.clone().filter(|_| prunes),
+        unset: BTreeMap::new(),
+    })
+}
+
+pub fn is_public_policy(bucket: &str, policy: &Value) -> bool {
+    !policy.is_null()
+        && AccessPolicy::stored(&policy.to_string(), PolicyHolder::Bucket(bucket))
+            .is_ok_and(|policy| policy.is_public())
+}
+
+pub fn grantees(acl: &Value) -> impl Iterator<Item = String> {
+    acl.as_object()
+        .into_iter()
+        .flatten()
+        .flat_map(|(_, names)| strings(names))
+}
+
+pub fn is_public_acl(acl: &Value) -> bool {
+    grantees(acl).any(|grantee| grantee == "group:AllUsers" || grantee == "group:AuthenticatedUsers")
+}

@@ -1,0 +1,219 @@
+//! Carries out the steps of a difference, phase by phase, and reports each entry when it is done.
+//!
+//! **Invariant**: after a failure no further entry begins, but those under way run to their end. Cancelling them could
+//! lose the only copy of a new secret.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::access::KeyCreated;
+use holdfast_client::types::layout::ChangeRequest;
+use serde_json::json;
+
+use super::difference::{EntryAction, EntryDifference};
+use super::preview::action_word;
+use super::requests;
+use super::state::Section;
+use super::steps::{EntrySteps, phases};
+use crate::commands::wording::grouped;
+use crate::failure::{Changes, Failure};
+use crate::terminal::print::{Printer, escape_control, note};
+
+/// Each change waits for a round among the nodes, so several buckets or keys change at once.
+const ENTRIES_AT_ONCE: usize = 8;
+
+/// The one change of the layout for all copies and for the cluster's settings, if any is needed.
+pub fn layout_change(all: &[EntryDifference]) -> Option<ChangeRequest> {
+    let mut request = ChangeRequest::default();
+    for entry in all.iter().filter(|entry| changes_layout(entry)) {
+        let changed = |field: &str| entry.changes(field).then(|| entry.new[field].as_u64().unwrap_or(0));
+        match changed("copies").and_then(|copies| u8::try_from(copies).ok()) {
+            Some(copies) => drop(request.copies.insert(entry.name.clone(), copies)),
+            None => {
+                request.move_bytes_per_s = changed("throttle");
+                request.replace_after_s = changed("autopilot").and_then(|seconds| u32::try_from(seconds).ok());
+            }
+        }
+    }
+    all.iter().any(changes_layout).then_some(request)
+}
+
+fn changes_layout(entry: &EntryDifference) -> bool {
+    entry.action == EntryAction::Change
+        && ["copies", "throttle", "autopilot"]
+            .iter()
+            .any(|field| entry.changes(field))
+}
+
+/// Entries are told apart by their address: a pruned key is named by its id, which may be the name of a declared one.
+type EntryId = *const EntryDifference;
+
+struct Execution<'a> {
+    rest: &'a RestClient,
+    progress: RefCell<ExecutionProgress>,
+}
+
+struct ExecutionProgress {
+    out: Printer,
+    /// In how many more phases each unfinished entry has steps.
+    phases_left: BTreeMap<EntryId, usize>,
+    begun: BTreeMap<EntryId, String>,
+    /// The ids that the cluster has chosen for new keys.
+    key_ids: BTreeMap<EntryId, String>,
+    /// A warning such as that of a single node would come once for each bucket.
+    warned: BTreeSet<String>,
+    total: usize,
+    failure: Option<Failure>,
+}
+
+pub async fn run(rest: &RestClient, all: &[EntryDifference], out: Printer) -> Result<(), Failure> {
+    let phases = phases(all);
+    let mut phases_left = BTreeMap::new();
+    let with_layout = || all.iter().filter(|entry| changes_layout(entry));
+    for entry in phases
+        .iter()
+        .flatten()
+        .map(|planned| planned.entry)
+        .chain(with_layout())
+    {
+        *phases_left.entry(entry as EntryId).or_default() += 1;
+    }
+    let progress = RefCell::new(ExecutionProgress {
+        out,
+        total: phases_left.len(),
+        phases_left,
+        begun: BTreeMap::new(),
+        key_ids: BTreeMap::new(),
+        warned: BTreeSet::new(),
+        failure: None,
+    });
+    let execution = Execution { rest, progress };
+    for phase in &phases {
+        // All webhooks share one row of the registry, and so do all providers.
+        let has_own_row = |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys);
+        let at_once = if phase.iter().all(has_own_row) {
+            ENTRIES_AT_ONCE
+        } else {
+            1
+        };
+        let each = async |planned| {
+            if let Err(failure) = execution.entry(planned).await {
+                execution.progress.borrow_mut().failure.get_or_insert(failure);
+            }
+        };
+        stream::iter(phase).for_each_concurrent(at_once, each).await;
+    }
+    let mut progress = execution.progress.into_inner();
+    if let Some(failure) = progress.failure.take() {
+        return Err(progress.with_state(failure));
+    }
+    if let Some(request) = layout_change(all) {
+        let applied = async {
+            rest.apply_layout_change(&rest.preview_layout_change(&request).await?)
+                .await
+        };
+        applied.await.map_err(|error| progress.with_state(error.into()))?;
+        with_layout().try_for_each(|entry| progress.end_phase(entry))?;
+        if !request.copies.is_empty() && !progress.out.is_json() {
+            note("The copies change in the background. `holdfast cluster layout --wait` follows that.");
+        }
+    }
+    progress.out.finish()
+}
+
+impl Execution<'_> {
+    async fn entry(&self, EntrySteps { entry, steps }: &EntrySteps<'_>) -> Result<(), Failure> {
+        if self.progress.borrow().failure.is_some() {
+            return Ok(());
+        }
+        let id = *entry as EntryId;
+        for step in steps {
+            let declared_id = entry.new["id"].as_str().filter(|_| entry.section == Section::Keys);
+            let chosen_id = self.progress.borrow().key_ids.get(&id).cloned();
+            let name = chosen_id.as_deref().or(declared_id).unwrap_or(&entry.name);
+            let outcome = requests::send(self.rest, entry, name, step).await.map_err(|error| {
+                let failure = Failure::from(error);
+                Failure {
+                    what: format!("{}: {}", entry.title(), failure.what),
+                    ..failure
+                }
+            })?;
+            let mut progress = self.progress.borrow_mut();
+            progress.begun.insert(id, entry.title());
+            if let Some(created) = outcome.created_key {
+                progress.print_credentials(entry, &created)?;
+                progress.key_ids.insert(id, created.key.access_key_id);
+            }
+            for warning in outcome.warnings {
+                if progress.warned.insert(warning.clone()) {
+                    note(format_args!("warning: {}: {warning}", entry.title()));
+                }
+            }
+        }
+        self.progress.borrow_mut().end_phase(entry)
+    }
+}
+
+impl ExecutionProgress {
+    /// Prints what the cluster has chosen. A secret that the file has named is not printed.
+    fn print_credentials(&mut self, entry: &EntryDifference, created: &KeyCreated) -> Result<(), Failure> {
+        let id = &created.key.access_key_id;
+        let mut value = json!({ "created_key": entry.name, "access_key_id": id });
+        let mut text = format!("{} has the id {id}", escape_control(&entry.title()));
+        if entry.new["secret"].is_null() {
+            let secret = &created.secret_access_key;
+            value["secret_access_key"] = json!(secret);
+            text += ". Its secret is not shown again:";
+            text += &format!("\n    export AWS_ACCESS_KEY_ID={id}\n    export AWS_SECRET_ACCESS_KEY={secret}");
+        } else if !entry.new["id"].is_null() {
+            return Ok(());
+        }
+        self.out.lines(text, || value)?;
+        self.out.flush()
+    }
+
+    fn end_phase(&mut self, entry: &EntryDifference) -> Result<(), Failure> {
+        let id = entry as EntryId;
+        if let Some(left @ 2..) = self.phases_left.get_mut(&id) {
+            *left -= 1;
+            return Ok(());
+        }
+        self.phases_left.remove(&id);
+        self.begun.remove(&id);
+        let (action, done) = (action_word(entry.action), self.total - self.phases_left.len());
+        self.out.line(
+            format!("[{done}/{}] {action}d {}", self.total, entry.title()),
+            || json!({ "done": action, "table": entry.section.name(), "name": entry.name }),
+        )?;
+        self.out.flush()
+    }
+
+    fn with_state(&self, failure: Failure) -> Failure {
+        const NAMED_MAX: usize = 5;
+        let done = self.total - self.phases_left.len();
+        if done == 0 && self.begun.is_empty() {
+            return failure;
+        }
+        let mut state = format!(
+            "{} of {} entries are done",
+            grouped(done as u64),
+            grouped(self.total as u64)
+        );
+        if !self.begun.is_empty() {
+            let named: Vec<&str> = self.begun.values().take(NAMED_MAX).map(String::as_str).collect();
+            let more = if self.begun.len() > NAMED_MAX {
+                " and others"
+            } else {
+                ""
+            };
+            state += &format!("; partly done: {}{more}", named.join(", "));
+        }
+        let advice = format!(
+            "{}. Then apply the file again, which does the rest",
+            failure.advice.trim_end_matches('.')
+        );
+        failure.with_advice(advice).changes(Changes::Partial(state))
+    }
+}

@@ -1,0 +1,395 @@
+//! Reads what a cluster has, in the form in which a file declares it.
+//!
+//! **Invariant**: no secret leaves the cluster. A declared secret is compared with a salted fingerprint.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::rest::{KeySelection, RestClient};
+use holdfast_client::types::buckets::BucketJson;
+use holdfast_client::types::versions::VersioningState;
+use holdfast_client::{Error, ErrorKind};
+use holdfast_s3::configuration::KINDS;
+use serde_json::{Value, json};
+
+use super::grammar::{FieldKind, defaults, fields_of, majority};
+use super::progress::CountProgress;
+use super::short_forms::split_lifecycle;
+use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
+use super::values::{configuration, time};
+use crate::commands::wording::amount;
+use crate::failure::{Exit, Failure};
+use crate::terminal::print::note;
+
+/// Hides the round trips, and stays far below a node's limit on the requests of one tenant.
+const BUCKETS_AT_ONCE: usize = 8;
+
+pub struct LiveReader<'a> {
+    pub rest: &'a RestClient,
+    /// Only what this file needs is read. Without a file, everything is.
+    pub declared: Option<&'a Sections>,
+    pub prunes: bool,
+    pub json: bool,
+}
+
+impl LiveReader<'_> {
+    pub async fn read(&self) -> Result<LiveState, Failure> {
+        // Wrong credentials must fail here, so that they are not taken for those of a user below.
+        let buckets = self.rest.buckets().await?.into_typed().buckets;
+        let is_operator = match self.rest.roles().await {
+            Err(error) if error.kind == ErrorKind::Denied => false,
+            answer => answer.map(|_| true)?,
+        };
+        let mut live = LiveState {
+            is_operator,
+            ..LiveState::default()
+        };
+        for section in Section::ALL.into_iter().filter(|section| *section != Section::Buckets) {
+            if !is_operator && self.declared.is_some() && self.wants(section) {
+                let what = format!(
+                    "the file has the table {}, which only an operator may apply",
+                    section.name()
+                );
+                return Err(
+                    Failure::new(what, "keep only buckets in it, or set HOLDFAST_ADMIN_TOKEN").exit(Exit::Denied),
+                );
+            }
+            // Other sections are read to check the names that refer to them. Users take long, and follow from keys.
+            if !is_operator || (section == Section::Users && !self.wants(section)) {
+                continue;
+            }
+            match self.section(section, &mut live).await {
+                Ok(entries) => drop(live.sections.insert(section, entries)),
+                Err(error) if is_unsupported(&error) && !self.wants(section) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if self.wants(Section::Buckets) {
+            let entries = self.buckets(buckets, is_operator).await?;
+            live.sections.insert(Section::Buckets, entries);
+        } else {
+            // The audit log may name one.
+            let names = buckets.into_iter().map(|bucket| (bucket.name, Entry::default()));
+            live.sections.insert(Section::Buckets, names.collect());
+        }
+        if !self.wants(Section::Audit) {
+            keep_audit_target(&mut live);
+        }
+        self.add_secrets(&mut live).await?;
+        Ok(live)
+    }
+
+    fn wants(&self, section: Section) -> bool {
+        self.declared.is_none_or(|declared| declared.contains_key(&section))
+    }
+
+    async fn section(&self, section: Section, live: &mut LiveState) -> Result<Entries, Error> {
+        let (rest, mut entries) = (self.rest, Entries::new());
+        let mut add = |name: String, fields: Value| drop(entries.insert(name, Entry::from(fields)));
+        let trimmed = |text: Option<String>| json!(text.as_deref().map(str::trim));
+        match section {
+            Section::Cluster if self.wants(section) => {
+                let (layout, defaults) = (rest.layout_status().await?, rest.bucket_defaults().await?);
+                let or_off = |number: u64| (number > 0).then_some(number);
+                let fields = json!({
+                    "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
+                    "object_ownership": defaults.object_ownership,
+                });
+                add(String::new(), fields);
+            }
+            Section::Cluster | Section::Buckets => {}
+            Section::Audit => add(String::new(), self.audit().await?),
+            Section::Keys => {
+                for key in rest.keys().await?.into_typed().keys {
+                    if key.created.is_none() {
+                        live.root_key_id = Some(key.access_key_id);
+                        continue;
+                    }
+                    let fields = json!({
+                        "id": key.access_key_id, "name": key.name, "user": key.user,
+                        "disabled": or_null(json!(key.state == "disabled")),
+                        "expires": key.expires.as_deref().and_then(time),
+                        "policy": policy(key.policy.as_deref()), "boundary": policy(key.boundary.as_deref()),
+                    });
+                    add(key.access_key_id, fields);
+                }
+            }
+            Section::Users => {
+                for user in rest.users().await?.into_typed().users {
+                    let fields = json!({
+                        "quota": user.quota.bytes, "quota_objects": user.quota.objects,
+                        "max_buckets": user.quota.buckets, "max_keys": user.keys_max,
+                    });
+                    add(user.name, fields);
+                }
+            }
+            Section::Roles => {
+                for role in rest.roles().await?.into_typed().roles {
+                    let fields = json!({
+                        "trust": or_null(json!(role.trusts)), "max_duration": role.duration_s_max,
+                        "until": role.until.as_deref().and_then(time), "policy": policy(Some(&role.policy)),
+                    });
+                    add(role.name, fields);
+                }
+            }
+            Section::Oidc => {
+                for (name, provider) in rest.providers().await?.into_typed().providers {
+                    let fields = json!({
+                        "issuer": provider.issuer, "client_id": provider.client_id,
+                        "console": or_null(json!(provider.console)), "groups_claim": provider.groups_claim,
+                        "scopes": or_null(json!(provider.scopes)), "other_origins": or_null(json!(provider.other_origins)),
+                        "trusted_clients": or_null(json!(provider.trusted_clients)),
+                        "ca": trimmed(provider.ca), "keys": trimmed(provider.keys),
+                    });
+                    add(name, fields);
+                }
+            }
+            Section::Webhooks => {
+                for webhook in rest.webhooks().await?.into_typed().webhooks {
+                    let fields = json!({
+                        "origin": webhook.origin, "backlog_max": webhook.backlog_max, "ca": trimmed(webhook.ca),
+                    });
+                    add(webhook.name, fields);
+                }
+            }
+            Section::Remotes => {
+                for remote in rest.remotes().await?.into_typed().remotes {
+                    let fields = json!({
+                        "url": remote.url, "region": remote.region, "id": remote.access_key_id, "ca": trimmed(remote.ca),
+                    });
+                    add(remote.name, fields);
+                }
+            }
+            Section::EncryptionKeys => {
+                for name in rest.encryption_keys().await?.into_typed().names {
+                    let entry = Entry {
+                        kept_because: Some("its objects could never be read again".to_owned()),
+                        ..Entry::from(json!({}))
+                    };
+                    entries.insert(name, entry);
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn audit(&self) -> Result<Value, Error> {
+        let audit = self.rest.audit_status().await?.into_typed();
+        if !audit.enabled {
+            return Ok(defaults(Section::Audit, &Value::Null));
+        }
+        let options = audit.options;
+        Ok(json!({
+            "enabled": true, "bucket": options.bucket, "prefix": options.prefix.filter(|prefix| !prefix.is_empty()),
+            "webhook": options.webhook, "reads": or_null(json!(options.reads)), "keep": options.keep_days,
+        }))
+    }
+
+    async fn buckets(&self, buckets: Vec<BucketJson>, is_operator: bool) -> Result<Entries, Failure> {
+        let progress = CountProgress::new("reading buckets", buckets.len(), self.json);
+        let read = stream::iter(buckets).map(async |bucket| {
+            let is_declared = self
+                .declared
+                .is_none_or(|file| file[&Section::Buckets].contains_key(&bucket.name));
+            let mut entry = Entry::from(json!({}));
+            if is_declared {
+                entry = self.bucket(&bucket).await?;
+            } else if self.prunes {
+                entry.kept_because = self.reason_to_keep(&bucket).await?;
+            }
+            progress.advance();
+            Ok::<_, Error>((bucket.name, entry))
+        });
+        let mut entries: Entries = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
+        // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
+        if is_operator && let Ok(layout) = self.rest.layout_status().await {
+            for bucket in &layout.buckets {
+                let fields = entries.get_mut(&bucket.name).map(|entry| &mut entry.fields);
+                if let Some(fields) = fields.filter(|fields| fields["copies"] != bucket.copies) {
+                    fields["copies"] = json!(bucket.copies);
+                    fields["read_quorum"] = json!(majority(&fields["copies"]));
+                    fields["write_quorum"] = json!(majority(&fields["copies"]));
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn bucket(&self, bucket: &BucketJson) -> Result<Entry, Error> {
+        let (name, ownership) = (&bucket.name, &bucket.ownership);
+        let mut entry = Entry::from(json!({
+            "copies": bucket.n, "read_quorum": bucket.r, "write_quorum": bucket.w,
+            "mode": bucket.mode, "conflict": bucket.conflict,
+            "sloppy": or_null(json!(bucket.sloppy)), "replica": or_null(json!(bucket.replica)),
+            "owner": ownership.user, "object_ownership": ownership.object_ownership,
+            "unsigned_writes": or_null(json!(ownership.unsigned_writes)),
+        }));
+        let Entry { fields, denied, .. } = &mut entry;
+        // The versioning of a replica belongs to its origin.
+        if !bucket.replica {
+            fields["versioning"] = match bucket.versions.versioning {
+                VersioningState::Off => Value::Null,
+                VersioningState::Enabled => json!(true),
+                VersioningState::Suspended => json!("suspended"),
+            };
+            fields["object_lock"] = or_null(json!(bucket.versions.object_lock));
+            fields["retention"] = json!(bucket.versions.default_retention);
+        }
+        match unless_denied(self.rest.bucket_policy(name).await)? {
+            Some(answer) => fields["policy"] = policy(answer.policy.as_deref()),
+            None => denied.push("policy"),
+        }
+        let access = unless_denied(self.rest.ownership(name).await)?;
+        match access.as_ref().and_then(|access| access.acl.clone()) {
+            Some(mut acl) => {
+                // A grant to a user who has become the owner means nothing, and cannot be set again.
+                for grantees in acl.values_mut() {
+                    grantees.retain(|grantee| Some(grantee) != ownership.user.as_ref());
+                }
+                acl.retain(|_, grantees| !grantees.is_empty());
+                fields["acl"] = or_null(json!(acl));
+            }
+            None => denied.push("acl"),
+        }
+        match access.as_ref().and_then(|access| access.public_access_block.as_ref()) {
+            Some(switches) => fields["block_public_access"] = or_null(json!(switches)),
+            None => denied.push("block_public_access"),
+        }
+        for kind in KINDS {
+            let answer = match self.rest.configuration(name, kind.name).await {
+                // A node of an earlier release does not know all kinds.
+                Err(error) if error.has_code("bad_request") => continue,
+                answer => unless_denied(answer)?,
+            };
+            let stored = answer.as_ref().and_then(|answer| answer.configuration.clone());
+            let stored = stored.filter(Value::is_object).unwrap_or_default();
+            // S3's own calls store some spellings that ours would normalise.
+            let document = configuration(kind, &stored).unwrap_or(stored);
+            for (field, value) in fields_of_configuration(kind.name, document) {
+                fields[field] = value;
+                denied.extend(answer.is_none().then_some(field));
+            }
+        }
+        Ok(entry)
+    }
+
+    /// The server refuses to delete such a bucket anyway. We ask first, so that the preview is right.
+    async fn reason_to_keep(&self, bucket: &BucketJson) -> Result<Option<String>, Error> {
+        if bucket.importing || bucket.restoring || bucket.replica {
+            return Ok(Some("it is being filled from elsewhere".to_owned()));
+        }
+        let Some(info) = unless_denied(self.rest.bucket(&bucket.name).await)? else {
+            return Ok(Some("this client may not list it".to_owned()));
+        };
+        let has_versions = bucket.versions.versioning != VersioningState::Off;
+        if info.objects > 0 && !has_versions {
+            return Ok(Some(format!("it holds {}", amount(info.objects, "object"))));
+        }
+        if info.open_uploads != Some(0) {
+            return Ok(Some("it has open uploads".to_owned()));
+        }
+        if !has_versions {
+            return Ok(None);
+        }
+        let page = unless_denied(self.rest.versions(&bucket.name, KeySelection::Prefix(""), None).await)?;
+        let is_empty = page.is_some_and(|page| page.versions.is_empty() && page.next.is_none());
+        Ok((!is_empty).then(|| "it holds objects or old versions".to_owned()))
+    }
+
+    /// Gives each secret of the cluster the declared value if they are equal, and [`OTHER_SECRET`] if not.
+    async fn add_secrets(&self, live: &mut LiveState) -> Result<(), Failure> {
+        let sections = [Section::Oidc, Section::Webhooks, Section::Remotes];
+        let is_needed = |section: &Section| live.sections.get(section).is_some_and(|all| !all.is_empty());
+        let has_others = sections
+            .iter()
+            .any(|section| self.wants(*section) && is_needed(section));
+        let declared = |section: Section| self.declared.and_then(|file| file.get(&section)).into_iter().flatten();
+        if !has_others && !declared(Section::Keys).any(|(_, key)| key.fields["secret"].is_string()) {
+            return Ok(());
+        }
+        let fingerprints = match self.rest.secret_fingerprints().await {
+            Err(error) if is_unsupported(&error) && !has_others => {
+                note("warning: the secrets of existing keys are not compared: that needs a node of this release");
+                None
+            }
+            answer => Some(answer?.into_typed()),
+        };
+        for section in sections.into_iter().chain([Section::Keys]) {
+            // A key is declared under any name, so its id is tried first, and then its name.
+            let by_name: BTreeMap<(bool, &str), &Entry> = declared(section)
+                .map(
+                    |(name, entry)| match entry.fields["id"].as_str().filter(|_| section == Section::Keys) {
+                        Some(id) => ((true, id), entry),
+                        None => ((false, entry.fields["name"].as_str().unwrap_or(name)), entry),
+                    },
+                )
+                .collect();
+            for (name, entry) in live.sections.get_mut(&section).into_iter().flatten() {
+                let label = entry.fields["name"].as_str().unwrap_or(name);
+                let wanted = by_name.get(&(true, name.as_str())).or(by_name.get(&(false, label)));
+                let wanted = wanted.map_or(Value::Null, |wanted| wanted.fields.clone());
+                for field in fields_of(section).iter().filter(|field| field.kind.is_secret()) {
+                    let (path, secret) = (format!("{}/{name}/{}", section.name(), field.name), &wanted[field.name]);
+                    entry.fields[field.name] = match &fingerprints {
+                        Some(all) if !all.fingerprints.contains_key(&path) => Value::Null,
+                        Some(all) if !secret.as_str().is_some_and(|secret| all.matches(&path, secret)) => OTHER_SECRET,
+                        _ => secret.clone(),
+                    };
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// For a file that does not declare the audit log.
+fn keep_audit_target(live: &mut LiveState) {
+    let Some(audit) = live.sections.get(&Section::Audit).map(|audit| audit[""].fields.clone()) else {
+        return;
+    };
+    for (section, field) in [(Section::Buckets, "bucket"), (Section::Webhooks, "webhook")] {
+        let entries = live.sections.get_mut(&section).zip(audit[field].as_str());
+        if let Some(target) = entries.and_then(|(entries, name)| entries.get_mut(name)) {
+            target.kept_because = Some("it receives the audit log".to_owned());
+        }
+    }
+}
+
+fn fields_of_configuration(kind: &str, document: Value) -> Vec<(&'static str, Value)> {
+    match kind {
+        "quota" => vec![
+            ("quota", document["Bytes"].clone()),
+            ("quota_objects", document["Objects"].clone()),
+        ],
+        "lifecycle" => split_lifecycle(&document),
+        "tagging" => {
+            let tags = document["TagSet"].as_array().into_iter().flatten();
+            let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?, tag["Value"].clone())));
+            vec![("tags", or_null(tags.collect()))]
+        }
+        _ => {
+            let mut fields = fields_of(Section::Buckets).iter();
+            let field = fields.find(|field| matches!(field.kind, FieldKind::Configuration(its) if its.name == kind));
+            Vec::from_iter(field.map(|field| (field.name, document)))
+        }
+    }
+}
+
+/// A text that is no JSON stays a text, so that it cannot pass for "no policy".
+fn policy(text: Option<&str>) -> Value {
+    text.map_or(Value::Null, |text| {
+        serde_json::from_str(text).unwrap_or_else(|_| text.into())
+    })
+}
+
+fn unless_denied<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(error) if error.kind == ErrorKind::Denied => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// A gateway, or a node of an earlier release, lacks some routes.
+fn is_unsupported(error: &Error) -> bool {
+    error.has_code("not_implemented") || error.has_code("no_such_resource")
+}

@@ -1,0 +1,248 @@
+//! Shows a difference to people and to scripts, and marks the changes that deserve a second look.
+//!
+//! **Invariant**: no secret is shown, only that it changes.
+
+use serde_json::{Value, json};
+
+use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy};
+use super::grammar::{FieldKind, FieldSpec};
+use super::short_forms::written;
+use super::state::{Section, strings};
+use crate::commands::wording::grouped;
+use crate::failure::Failure;
+use crate::terminal::print::{Printer, escape_control};
+
+/// Longer values are shown as indented JSON, line by line.
+const INLINE_CHARS_MAX: usize = 90;
+/// More unchanged entries are only counted, so that they do not bury the changes.
+const UNCHANGED_LISTED_MAX: usize = 20;
+const CONTEXT_LINES: usize = 2;
+
+/// Each action with its own word, and its words in the summary.
+const ACTIONS: [(EntryAction, &str, &str); 5] = [
+    (EntryAction::Create, "create", "to create"),
+    (EntryAction::Change, "change", "to change"),
+    (EntryAction::Delete, "delete", "to delete"),
+    (EntryAction::Unchanged, "unchanged", "unchanged"),
+    (EntryAction::NotInFile, "not_in_file", "not in the file"),
+];
+
+pub fn action_word(action: EntryAction) -> &'static str {
+    ACTIONS
+        .iter()
+        .find(|(known, ..)| *known == action)
+        .map_or("", |(_, word, _)| word)
+}
+
+pub fn print(all: &[EntryDifference], out: &mut Printer) -> Result<(), Failure> {
+    let count = |action: EntryAction| all.iter().filter(|entry| entry.action == action).count();
+    let lists_unchanged = out.is_json() || count(EntryAction::Unchanged) <= UNCHANGED_LISTED_MAX;
+    for entry in all {
+        if entry.action != EntryAction::Unchanged || lists_unchanged || !entry.not_in_file.is_empty() {
+            let lines: Vec<String> = lines(entry)
+                .iter()
+                .map(|line| escape_control(line).into_owned())
+                .collect();
+            out.lines(lines.join("\n"), || entry_json(entry))?;
+        }
+    }
+    let counted = ACTIONS.iter().filter(|(action, ..)| count(*action) > 0);
+    let counted = counted.map(|(action, _, words)| format!("{} {words}", grouped(count(*action) as u64)));
+    let mut summary = counted.collect::<Vec<_>>().join(", ");
+    if all.is_empty() {
+        summary = "The file declares nothing".to_owned();
+    } else if !all.iter().any(EntryDifference::has_work) {
+        summary = format!("Nothing to do: {summary}");
+    }
+    let counts = Value::from_iter(ACTIONS.map(|(action, word, _)| (word, count(action))));
+    out.lines(format!("\n{summary}."), || json!({ "summary": counts }))?;
+    out.flush()
+}
+
+fn entry_json(entry: &EntryDifference) -> Value {
+    let change = |field: &FieldSpec| {
+        let shown = |fields: &Value| match &fields[field.name] {
+            value if field.kind.is_secret() && !value.is_null() => json!("(secret)"),
+            value => value.clone(),
+        };
+        json!({ "field": field.name, "old": shown(&entry.old), "new": shown(&entry.new) })
+    };
+    json!({
+        "action": action_word(entry.action), "table": entry.section.name(), "name": entry.name,
+        "changes": entry.changed_fields().map(change).collect::<Vec<_>>(),
+        "cautions": cautions(entry), "not_in_file": entry.not_in_file, "kept_because": entry.kept_because,
+    })
+}
+
+fn lines(entry: &EntryDifference) -> Vec<String> {
+    let mut title = entry.title();
+    if let Some(name) = entry.old["name"]
+        .as_str()
+        .filter(|name| *name != entry.name && entry.old["id"] == *entry.name)
+    {
+        title += &format!(" ({name})");
+    }
+    let mut lines = vec![match (entry.action, &entry.kept_because) {
+        (EntryAction::NotInFile, Some(why)) => format!("keep      {title}: not in the file, but {why}"),
+        (EntryAction::NotInFile, None) => format!("keep      {title}: not in the file"),
+        (action, _) => format!("{:9} {title}", action_word(action)),
+    }];
+    for field in entry.changed_fields() {
+        if field.name != "name" || entry.new["name"] != *entry.name {
+            lines.extend(field_lines(entry, field).iter().map(|line| format!("    {line}")));
+        }
+    }
+    lines.extend(cautions(entry).iter().map(|caution| format!("    ! {caution}")));
+    if !entry.not_in_file.is_empty() {
+        let fields = entry.not_in_file.join(", ");
+        lines.push(format!("    not in the file, and kept without --prune: {fields}"));
+    }
+    lines
+}
+
+fn field_lines(entry: &EntryDifference, field: &FieldSpec) -> Vec<String> {
+    let (name, old, new) = (field.name, &entry.old[field.name], &entry.new[field.name]);
+    if field.kind.is_secret() {
+        let url = new.as_str().filter(|_| matches!(field.kind, FieldKind::SecretUrl));
+        let origin = url
+            .and_then(|url| reqwest::Url::parse(url).ok())
+            .map(|url| url.origin());
+        let shown = origin.map_or("(secret)".to_owned(), |origin| {
+            format!("{}/…", origin.ascii_serialization())
+        });
+        return vec![match (old, new) {
+            (Value::Null, _) => format!("+ {name} = {shown}"),
+            (_, Value::Null) => format!("- {name}"),
+            _ => format!("~ {name} is replaced by {shown}"),
+        }];
+    }
+    let side = |value: &Value| written(entry.section, &entry.name, field, value);
+    let is_unlimited_key = entry.section == Section::Keys && name == "policy";
+    let has_old = entry.action != EntryAction::Create && (!old.is_null() || is_unlimited_key);
+    let has_new = !new.is_null() || is_unlimited_key || !has_old;
+    let (old, new) = (has_old.then(|| side(old)), has_new.then(|| side(new)));
+    if let (Some([(one, old)]), Some([(other, new)])) = (old.as_deref(), new.as_deref())
+        && one == other
+        && old.to_string().len() + new.to_string().len() <= INLINE_CHARS_MAX
+    {
+        return vec![format!("~ {one}: {old} -> {new}")];
+    }
+    changed_lines(
+        &text_lines(old.unwrap_or_default()),
+        &text_lines(new.unwrap_or_default()),
+    )
+}
+
+fn text_lines(fields: Vec<(&str, Value)>) -> Vec<String> {
+    let text = |(name, value): (&str, Value)| match value {
+        Value::String(text) if text.contains('\n') => format!("{name} =\n{text}"),
+        value if value.to_string().len() <= INLINE_CHARS_MAX => format!("{name} = {value}"),
+        value => format!("{name} = {value:#}"),
+    };
+    let text: Vec<String> = fields.into_iter().map(text).collect();
+    text.join("\n").lines().map(str::to_owned).collect()
+}
+
+/// Leaves out the lines that both texts begin and end with, apart from the first one and some context.
+fn changed_lines(old: &[String], new: &[String]) -> Vec<String> {
+    let head = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let tails = old[head..].iter().rev().zip(new[head..].iter().rev());
+    let tail = tails.take_while(|(old, new)| old == new).count();
+    let marked = |mark: char, lines: &[String]| Vec::from_iter(lines.iter().map(|line| format!("{mark} {line}")));
+    let before = if head > CONTEXT_LINES + 2 {
+        [&old[..1], &["  …".to_owned()], &old[head - CONTEXT_LINES..head]].concat()
+    } else {
+        old[..head].to_vec()
+    };
+    [
+        marked(' ', &before),
+        marked('-', &old[head..old.len() - tail]),
+        marked('+', &new[head..new.len() - tail]),
+        marked(' ', &old[old.len() - tail..][..tail.min(CONTEXT_LINES)]),
+    ]
+    .concat()
+}
+
+/// What cannot be undone, deletes data, opens access, or ends a protection.
+pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
+    let (old, new) = (&entry.old, &entry.new);
+    let sets = |field: &str| entry.changes(field) && !new[field].is_null();
+    let drops = |field: &str| entry.changes(field) && new[field].is_null();
+    let all: &[(bool, &str)] = match (entry.section, entry.action) {
+        (Section::Keys, EntryAction::Delete) => &[(true, "IRREVERSIBLE: its id can never be used again")],
+        (Section::Webhooks, EntryAction::Delete) => &[(true, "DELETES DATA: the events that wait for it are dropped")],
+        (Section::Roles | Section::Oidc, EntryAction::Delete) => &[(true, "IRREVERSIBLE: its temporary keys end")],
+        (Section::Audit, EntryAction::Change) if new["enabled"].is_null() => &[(
+            true,
+            "IRREVERSIBLE: what happens while the log is off is never recorded",
+        )],
+        (Section::Audit, EntryAction::Change) => &[(
+            old["enabled"] == true && new["keep"].as_u64() < old["keep"].as_u64(),
+            "DELETES DATA: older records are deleted",
+        )],
+        (Section::Keys, EntryAction::Create | EntryAction::Change) => {
+            let is_unlimited = |key: &Value| ["policy", "user", "boundary"].iter().all(|field| key[field].is_null());
+            let is_new = entry.action == EntryAction::Create;
+            &[
+                (
+                    is_unlimited(new) && (is_new || !is_unlimited(old)),
+                    "OPENS ACCESS: the key may do everything in every bucket",
+                ),
+                (!is_new && sets("secret"), "IRREVERSIBLE: the old secret stops working"),
+            ]
+        }
+        (Section::Buckets, EntryAction::Create | EntryAction::Change) => {
+            let rules = new["lifecycle"]["Rules"].as_array().into_iter().flatten();
+            let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
+            let expires =
+                rules.any(|rule| rule["Expiration"].is_object() || rule["NoncurrentVersionExpiration"].is_object());
+            let switches = strings(&new["block_public_access"]);
+            &[
+                (sets("object_lock"), "IRREVERSIBLE: object lock can never be turned off"),
+                (
+                    sets("retention") && new["retention"]["mode"] == "compliance",
+                    "IRREVERSIBLE: nobody can remove a new version during its retention, not even the root key",
+                ),
+                (
+                    sets("expire") || sets("keep_versions") || (sets("lifecycle") && expires),
+                    "DELETES DATA: what is older than the rules allow is deleted, also if it exists already",
+                ),
+                (
+                    sets("versioning") && old["versioning"] == true,
+                    "DELETES DATA: from now on, new writes replace each other",
+                ),
+                (drops("retention"), "LESS PROTECTION: new versions are no longer locked"),
+                (
+                    drops("encryption"),
+                    "LESS PROTECTION: new objects are no longer encrypted by default",
+                ),
+                (drops("replication"), "LESS PROTECTION: writes are no longer replicated"),
+                (
+                    sets("copies") && new["copies"].as_u64() < old["copies"].as_u64(),
+                    "DELETES DATA: surplus copies are removed, so the bucket survives fewer failures",
+                ),
+                (
+                    (sets("policy") && is_public_policy(&entry.name, &new["policy"]))
+                        || (sets("acl") && is_public_acl(&new["acl"])),
+                    "OPENS ACCESS: the bucket is public",
+                ),
+                (
+                    sets("unsigned_writes"),
+                    "OPENS ACCESS: requests without a key may write",
+                ),
+                (
+                    drops("policy") && old["policy"].to_string().contains("\"Deny\""),
+                    "OPENS ACCESS: what the policy denies is no longer denied",
+                ),
+                (
+                    strings(&old["block_public_access"])
+                        .iter()
+                        .any(|switch| !switches.contains(switch)),
+                    "OPENS ACCESS: public access is no longer blocked",
+                ),
+            ]
+        }
+        _ => &[],
+    };
+    all.iter().filter_map(|(holds, text)| holds.then_some(*text)).collect()
+}

@@ -1,0 +1,298 @@
+//! Fields that stand for a whole document, such as `rights` for a policy: expands them, and recognises their documents.
+//!
+//! **Invariant**: a document is shown in its short form only if that expands to exactly this document.
+
+use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
+use holdfast_s3::configuration::logging::LOGGING;
+use holdfast_s3::configuration::notification::NOTIFICATION;
+use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::grammar::FieldSpec;
+use super::state::{Section, Wrong, strings, wrong};
+use super::values::{self, TIME_FORM, configuration, is_off, refused, unusable};
+use crate::commands::buckets::rule_templates::{abort_uploads_rule, event_rule, expiry_rule, replication_rule};
+
+const RIGHTS: [(&str, KeyRight); 4] = [
+    ("read", KeyRight::Read),
+    ("write", KeyRight::Write),
+    ("admin", KeyRight::Admin),
+    ("replicate", KeyRight::Replicate),
+];
+const ARN: &str = "arn:aws:s3:::";
+
+/// The fields for the lifecycle rules of `bucket set`. The field `lifecycle` has all other rules.
+pub const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
+
+/// Replaces the short forms among an entry's fields. `public = false` stays, because its effect depends on the
+/// bucket's policy. An error names its field.
+pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&'static str, Wrong)> {
+    match section {
+        Section::Buckets => {
+            if fields["public"].is_string() && is_off(&fields["public"]) {
+                fields["public"] = json!(false);
+            }
+            if fields["public"] != false {
+                replace(fields, "public", "policy", |given| public_policy(name, given))?;
+            }
+            replace(fields, "notify", "notification", notification)?;
+            replace(fields, "replicate_to", "replication", replication)?;
+            replace(fields, "log_to", "logging", logging)?;
+            // Whoever writes the whole document means all rules, so the short forms beside it are off unless given.
+            if let Some(document) = take(fields, "lifecycle") {
+                for (field, value) in split_lifecycle(&document) {
+                    match fields.get(field) {
+                        None => fields[field] = value,
+                        Some(_) if value.is_null() => {}
+                        Some(_) => return Err((field, both(field, "its rule in lifecycle"))),
+                    }
+                }
+            }
+        }
+        Section::Keys | Section::Roles => {
+            // A role has an end of its own. That of a key is a statement of its policy.
+            let limits = &["buckets", "prefix", "until"][..if section == Section::Keys { 3 } else { 2 }];
+            let mut scope = json!({});
+            for limit in limits {
+                let Some(value) = take(fields, limit) else { continue };
+                if fields.get("rights").is_none_or(|rights| rights == "all") {
+                    let advice = "add rights = [\"read\", \"write\"] or [\"admin\"], or put the limit into the policy";
+                    return Err((limit, ("it needs a list of rights".to_owned(), advice.to_owned())));
+                }
+                scope[limit] = value;
+            }
+            replace(fields, "rights", "policy", |rights| rights_policy(rights, &scope))?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+pub fn take(fields: &mut Value, field: &str) -> Option<Value> {
+    fields.as_object_mut()?.remove(field)
+}
+
+pub fn both(one: &str, other: &str) -> Wrong {
+    (
+        format!("{one} and {other} set the same thing"),
+        "keep one of them".to_owned(),
+    )
+}
+
+fn replace(
+    fields: &mut Value,
+    short: &'static str,
+    long: &str,
+    expand: impl FnOnce(&Value) -> Result<Value, Wrong>,
+) -> Result<(), (&'static str, Wrong)> {
+    let Some(given) = take(fields, short) else {
+        return Ok(());
+    };
+    if fields.get(long).is_some() {
+        return Err((short, both(short, long)));
+    }
+    fields[long] = expand(&given).map_err(|wrong| (short, wrong))?;
+    Ok(())
+}
+
+fn public_policy(bucket: &str, given: &Value) -> Result<Value, Wrong> {
+    let prefix = match given {
+        Value::Bool(true) => "",
+        // Without the slash, an unset template variable or a quoted "false" would open the bucket.
+        Value::String(prefix) if prefix.ends_with('/') => prefix,
+        _ => return Err(unusable(given, "write true, false, or a folder such as \"web/\"")),
+    };
+    let text = public_read(bucket, prefix).map_err(refused)?;
+    Ok(serde_json::from_str(&text).expect("a ready-made policy is JSON"))
+}
+
+fn notification(given: &Value) -> Result<Value, Wrong> {
+    match given.as_str() {
+        _ if is_off(given) => Ok(Value::Null),
+        Some(webhook) => {
+            let rule = event_rule("notify", "", webhook);
+            configuration(NOTIFICATION, &json!({ "QueueConfigurations": [rule] }))
+        }
+        None => Err(unusable(given, "write the name of a webhook, or false")),
+    }
+}
+
+fn replication(given: &Value) -> Result<Value, Wrong> {
+    match given.as_str().and_then(|target| target.split_once('/')) {
+        _ if is_off(given) => Ok(Value::Null),
+        Some((remote, bucket)) => {
+            let rule = replication_rule("replicate", "", bucket, false);
+            configuration(REPLICATION, &json!({ "Role": remote, "Rules": [rule] }))
+        }
+        None => Err(unusable(given, "write \"REMOTE/BUCKET\", or false")),
+    }
+}
+
+fn logging(given: &Value) -> Result<Value, Wrong> {
+    match given
+        .as_str()
+        .map(|target| target.split_once('/').unwrap_or((target, "")))
+    {
+        _ if is_off(given) => Ok(Value::Null),
+        Some((bucket, prefix)) => {
+            let target = json!({ "TargetBucket": bucket, "TargetPrefix": prefix });
+            configuration(LOGGING, &json!({ "LoggingEnabled": target }))
+        }
+        None => Err(unusable(given, "write \"BUCKET/PREFIX\", or false")),
+    }
+}
+
+/// An empty limit is refused, because an unset template variable must not lift it.
+fn rights_policy(rights: &Value, scope: &Value) -> Result<Value, Wrong> {
+    if rights == "all" {
+        return Ok(Value::Null);
+    }
+    let mut key_scope = KeyScope {
+        rights: Vec::new(),
+        buckets: Vec::new(),
+        prefix: String::new(),
+        until_s: None,
+    };
+    for right in values::list(rights)? {
+        let name = values::word(&json!(right), &RIGHTS.map(|(name, _)| name))?;
+        let named = RIGHTS.iter().filter(|(known, _)| *known == name);
+        key_scope.rights.extend(named.map(|(_, right)| *right));
+    }
+    if let Some(buckets) = scope.get("buckets") {
+        key_scope.buckets = values::list(buckets)?;
+        if key_scope.buckets.is_empty() {
+            return wrong("buckets is empty", "name a bucket, or leave buckets out to allow all");
+        }
+    }
+    if let Some(prefix) = scope.get("prefix") {
+        let Some(prefix) = prefix.as_str().filter(|prefix| !prefix.is_empty()) else {
+            return wrong(
+                "prefix has no text",
+                "write a prefix such as \"2026/\", or leave it out",
+            );
+        };
+        prefix.clone_into(&mut key_scope.prefix);
+    }
+    if let Some(until) = scope.get("until") {
+        let time = until.as_str().and_then(|text| text.parse::<Timestamp>().ok());
+        let until_s = time.and_then(|time| u64::try_from(time.as_second()).ok());
+        key_scope.until_s = Some(until_s.ok_or_else(|| unusable(until, TIME_FORM))?);
+    }
+    let text = key_scope.policy().map_err(refused)?;
+    Ok(serde_json::from_str(&text).expect("a ready-made policy is JSON"))
+}
+
+fn day_rule(field: &str, days: u64) -> Value {
+    match field {
+        "expire" => expiry_rule("expire", "", days),
+        "abort_uploads" => abort_uploads_rule("abort-uploads", "", days),
+        _ => {
+            let mut document = Value::Null;
+            keep_versions(&mut document, "", Some(days));
+            document["Rules"][0].take()
+        }
+    }
+}
+
+/// Divides a lifecycle document among the [`DAY_FIELDS`] and `lifecycle`.
+pub fn split_lifecycle(document: &Value) -> Vec<(&'static str, Value)> {
+    const DAYS_AT: [&str; 3] = [
+        "/Expiration/Days",
+        "/NoncurrentVersionExpiration/NoncurrentDays",
+        "/AbortIncompleteMultipartUpload/DaysAfterInitiation",
+    ];
+    let mut rules = document["Rules"].as_array().cloned().unwrap_or_default();
+    let mut fields = Vec::new();
+    for (field, pointer) in DAY_FIELDS.into_iter().zip(DAYS_AT) {
+        let days_of = |rule: &Value| {
+            rule.pointer(pointer)?
+                .as_u64()
+                .filter(|days| day_rule(field, *days) == *rule)
+        };
+        fields.push((field, json!(rules.iter().find_map(days_of))));
+        rules.retain(|rule| days_of(rule).is_none());
+    }
+    fields.push((LIFECYCLE.name, rules_document(rules)));
+    fields
+}
+
+/// The opposite of [`split_lifecycle`].
+pub fn joined_lifecycle(fields: &Value) -> Value {
+    let mut rules = fields["lifecycle"]["Rules"].as_array().cloned().unwrap_or_default();
+    rules.extend(
+        DAY_FIELDS
+            .iter()
+            .filter_map(|field| Some(day_rule(field, fields[field].as_u64()?))),
+    );
+    rules_document(rules)
+}
+
+fn rules_document(rules: Vec<Value>) -> Value {
+    json!((!rules.is_empty()).then(|| json!({ "Rules": rules })))
+}
+
+/// The fields that a person would write for this value.
+pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -> Vec<(&'static str, Value)> {
+    let after = |text: &Value, start: &str| text.as_str().unwrap_or_default().replacen(start, "", 1);
+    let guesses = match (section, field.name) {
+        (Section::Keys, "policy") if value.is_null() => vec![vec![("rights", json!("all"))]],
+        _ if value.is_null() => Vec::new(),
+        (Section::Keys | Section::Roles, "policy") => guess_rights(value),
+        (Section::Buckets, "policy") => {
+            let prefix = after(&value["Statement"][0]["Resource"], &format!("{ARN}{name}/"));
+            let given = [json!(true), json!(prefix.trim_end_matches('*'))];
+            given.map(|given| vec![("public", given)]).into()
+        }
+        (_, "notification") => {
+            let webhook = after(&value["QueueConfigurations"][0]["QueueArn"], "arn:aws:sqs:::");
+            vec![vec![("notify", json!(webhook))]]
+        }
+        (_, "logging") => {
+            let target =
+                ["TargetBucket", "TargetPrefix"].map(|part| value["LoggingEnabled"][part].as_str().unwrap_or_default());
+            vec![vec![("log_to", json!(target.join("/")))]]
+        }
+        (_, "replication") => {
+            let bucket = after(&value["Rules"][0]["Destination"]["Bucket"], ARN);
+            let remote = value["Role"].as_str().unwrap_or_default();
+            vec![vec![("replicate_to", json!(format!("{remote}/{bucket}")))]]
+        }
+        _ => Vec::new(),
+    };
+    let is_exact = |guess: &Vec<(&str, Value)>| {
+        let mut fields = Value::from_iter(guess.iter().cloned());
+        expand(section, name, &mut fields).is_ok() && fields == Value::from_iter([(field.name, value.clone())])
+    };
+    let short = guesses.into_iter().find(is_exact);
+    short.unwrap_or_else(|| vec![(field.name, values::written(field.kind, value))])
+}
+
+/// Reads the limits from where a ready-made policy has them, and combines them with each set of rights.
+fn guess_rights(policy: &Value) -> Vec<Vec<(&'static str, Value)>> {
+    let statements = policy["Statement"].as_array().map_or(&[][..], Vec::as_slice);
+    let resources = |at: usize| strings(&policy["Statement"][at]["Resource"]);
+    let mut limits = Vec::new();
+    let buckets: Vec<String> = resources(0).iter().map(|arn| arn.replacen(ARN, "", 1)).collect();
+    let buckets: Vec<&String> = buckets.iter().filter(|name| !name.contains(['*', '/'])).collect();
+    if !buckets.is_empty() {
+        limits.push(("buckets", json!(buckets)));
+    }
+    let prefix = |arn: &String| Some(arn.split_once('/')?.1.strip_suffix('*')?.to_owned());
+    if let Some(prefix) = resources(1)
+        .first()
+        .and_then(prefix)
+        .filter(|prefix| !prefix.is_empty())
+    {
+        limits.push(("prefix", json!(prefix)));
+    }
+    let end = |last: &Value| values::time(last["Condition"]["DateGreaterThanEquals"]["aws:CurrentTime"].as_str()?);
+    limits.extend(statements.last().and_then(end).map(|until| ("until", until)));
+    let guess = |chosen: usize| {
+        let rights = RIGHTS.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
+        let rights = ("rights", rights.map(|(_, (name, _))| *name).collect());
+        [vec![rights], limits.clone()].concat()
+    };
+    (1..1 << RIGHTS.len()).map(guess).collect()
+}

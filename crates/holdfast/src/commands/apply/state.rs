@@ -1,0 +1,175 @@
+//! The one form into which both a file and a cluster are read, so that they can be compared.
+//!
+//! **Invariant**: each setting has exactly one value here, however it was written. Off is null. A field that a file
+//! leaves out is absent.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+/// A top-level table of the file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Section {
+    Cluster,
+    Audit,
+    Buckets,
+    Keys,
+    Users,
+    Roles,
+    Oidc,
+    Webhooks,
+    Remotes,
+    EncryptionKeys,
+}
+
+impl Section {
+    pub const ALL: [Self; 10] = [
+        Self::Cluster,
+        Self::Audit,
+        Self::Buckets,
+        Self::Keys,
+        Self::Users,
+        Self::Roles,
+        Self::Oidc,
+        Self::Webhooks,
+        Self::Remotes,
+        Self::EncryptionKeys,
+    ];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Audit => "audit",
+            Self::Buckets => "buckets",
+            Self::Keys => "keys",
+            Self::Users => "users",
+            Self::Roles => "roles",
+            Self::Oidc => "oidc",
+            Self::Webhooks => "webhooks",
+            Self::Remotes => "remotes",
+            Self::EncryptionKeys => "encryption_keys",
+        }
+    }
+
+    /// Whether it has exactly one entry, whose name is empty.
+    pub const fn is_single(self) -> bool {
+        matches!(self, Self::Cluster | Self::Audit)
+    }
+
+    /// The name of an entry's table, such as `buckets.photos`.
+    pub fn title(self, name: &str) -> String {
+        if self.is_single() {
+            return self.name().to_owned();
+        }
+        format!("{}.{}", self.name(), toml_key(name))
+    }
+}
+
+/// Quotes a name unless TOML takes it bare.
+pub fn toml_key(name: &str) -> String {
+    let is_bare = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    if !name.is_empty() && name.chars().all(is_bare) {
+        return name.to_owned();
+    }
+    Value::from(name).to_string()
+}
+
+/// Stands for a secret that the cluster has, unless that equals the declared one.
+pub const OTHER_SECRET: Value = Value::Bool(true);
+
+/// A bucket, a key, a role, or the like. It has no `Debug`, because it may hold secrets.
+#[derive(Clone, Default)]
+pub struct Entry {
+    /// A JSON object, or null without any field.
+    pub fields: Value,
+    /// In a file: the secrets whose variable is not set, with the name of that variable.
+    pub unset: BTreeMap<&'static str, String>,
+    /// In a cluster: the fields that a policy hides from this client.
+    pub denied: Vec<&'static str>,
+    /// In a cluster: why `--prune` must keep it.
+    pub kept_because: Option<String>,
+}
+
+impl From<Value> for Entry {
+    fn from(fields: Value) -> Self {
+        Self {
+            fields,
+            ..Self::default()
+        }
+    }
+}
+
+/// Entries by name. The keys of a cluster are named by their ids.
+pub type Entries = BTreeMap<String, Entry>;
+
+/// A section that the file lacks, or that was not read from the cluster, is absent.
+pub type Sections = BTreeMap<Section, Entries>;
+
+/// What a cluster has.
+#[derive(Default)]
+pub struct LiveState {
+    pub sections: Sections,
+    /// Whether the client has the admin token or the root key.
+    pub is_operator: bool,
+    /// The root key is no entry, because nothing of it can be changed.
+    pub root_key_id: Option<String>,
+}
+
+/// Why a file cannot be applied.
+#[derive(Debug)]
+pub struct Mistake {
+    /// The table, the entry and the field, as far as they are known.
+    pub path: Vec<String>,
+    pub why: String,
+    pub advice: String,
+}
+
+/// A mistake that does not know its place yet: what is wrong, and what to do.
+pub type Wrong = (String, String);
+
+pub fn wrong<T>(why: impl Into<String>, advice: impl Into<String>) -> Result<T, Wrong> {
+    Err((why.into(), advice.into()))
+}
+
+impl Mistake {
+    /// An empty `field` blames the whole entry.
+    pub fn new(section: Section, name: &str, field: &str, (why, advice): Wrong) -> Self {
+        let path = [section.name(), name, field]
+            .into_iter()
+            .filter(|part| !part.is_empty());
+        Self {
+            path: path.map(str::to_owned).collect(),
+            why,
+            advice,
+        }
+    }
+}
+
+/// "did you mean …?" if one of the known words is close, and else the list of them.
+pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    const LISTED_MAX: usize = 40;
+    let known: Vec<&str> = known.into_iter().collect();
+    let word: String = word.to_lowercase().chars().take(200).collect();
+    let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &word);
+    match known.iter().map(|known| (distance(known), known)).min() {
+        Some((distance, nearest)) if distance <= word.len().div_ceil(3) => format!("did you mean {nearest}?"),
+        Some(_) => format!("choose from {}", known[..known.len().min(LISTED_MAX)].join(", ")),
+        None => "leave it out".to_owned(),
+    }
+}
+
+/// The strings of a list. Null is an empty list.
+pub fn strings(list: &Value) -> Vec<String> {
+    let items = list.as_array().into_iter().flatten();
+    items.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// Null for false, and for an empty list or table.
+pub fn or_null(value: Value) -> Value {
+    match &value {
+        Value::Bool(false) => Value::Null,
+        Value::Array(items) if items.is_empty() => Value::Null,
+        Value::Object(fields) if fields.is_empty() => Value::Null,
+        _ => value,
+    }
+}

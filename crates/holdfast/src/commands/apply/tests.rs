@@ -1,0 +1,235 @@
+//! Files against invented clusters: the difference, the order of its steps, and the export.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::difference::{EntryAction, EntryDifference, compare};
+use super::grammar::fields_of;
+use super::source::Source;
+use super::state::{Entry, LiveState, Section, Sections};
+use super::steps::{ChangeStep, phases};
+use super::{checks, declared, export};
+
+const EXAMPLE: &str = include_str!("../../../../../deploy/declared.toml");
+
+fn source(text: &str) -> Source {
+    Source::parse("f".to_owned(), text.to_owned(), Path::new("")).expect("valid syntax")
+}
+
+fn file(text: &str) -> Sections {
+    declared::read(&source(text), &|_| Some("https://secret.example.org".to_owned())).expect("valid fields")
+}
+
+/// An empty cluster after this file was applied.
+fn cluster(text: &str) -> LiveState {
+    let mut live = LiveState {
+        is_operator: true,
+        ..LiveState::default()
+    };
+    for entry in compare(&file(text), &live, false).expect("comparable") {
+        let id = entry.new["id"].as_str().filter(|_| entry.section == Section::Keys);
+        let name = id.unwrap_or(&entry.name).to_owned();
+        live.sections
+            .entry(entry.section)
+            .or_default()
+            .insert(name, Entry::from(entry.new));
+    }
+    live
+}
+
+fn difference(before: &str, after: &str, prunes: bool) -> Vec<EntryDifference> {
+    compare(&file(after), &cluster(before), prunes).expect("comparable")
+}
+
+fn actions(all: &[EntryDifference]) -> Vec<(&str, EntryAction)> {
+    all.iter().map(|entry| (entry.name.as_str(), entry.action)).collect()
+}
+
+fn steps(before: &str, after: &str) -> Vec<ChangeStep> {
+    let all = difference(before, after, false);
+    phases(&all)
+        .into_iter()
+        .flatten()
+        .flat_map(|planned| planned.steps)
+        .collect()
+}
+
+#[test]
+fn the_example_names_every_field() {
+    for field in Section::ALL.into_iter().flat_map(fields_of) {
+        let forms = [" =", "_env =", "_file =", "`"].map(|end| format!("{}{end}", field.name));
+        assert!(forms.iter().any(|form| EXAMPLE.contains(form)), "{}", field.name);
+    }
+}
+
+#[test]
+fn a_file_and_its_exports_change_nothing_a_second_time() {
+    let odd = r#"
+        [buckets."a.b.c"]
+        quota_objects = "18446744073709551615"
+        lifecycle = [{ ID = "''' \u009b \" \\", Status = "Enabled", Prefix = "", Expiration = { Days = 1 } }]
+        [keys]
+        one = { id = "id-1", name = "twin", rights = ["write"], buckets = "abc", prefix = "a*$" }
+        two = { id = "id-2", name = "twin", rights = ["admin", "replicate"] }
+    "#;
+    for text in [
+        &EXAMPLE.replace("[keys.alice-laptop]", "[keys.alice-laptop]\nid = \"laptop\""),
+        odd,
+    ] {
+        let (toml, json) = export::file_of(&cluster(text));
+        assert!(
+            !toml.contains("secret.example.org") && !toml.contains('\u{9b}'),
+            "{toml}"
+        );
+        for again in [text, &toml, &json.to_string()] {
+            let all = difference(text, again, true);
+            let changed = all.iter().filter(|entry| entry.has_work());
+            // The export names a variable for the URL of a webhook, and here that has another value.
+            let changed: Vec<_> = changed
+                .filter(|entry| entry.section != Section::Webhooks)
+                .map(|entry| entry.title())
+                .collect();
+            assert!(changed.is_empty(), "{changed:?} in {again}");
+        }
+    }
+}
+
+#[test]
+fn similar_names_get_different_variables() {
+    let (_, file) = export::file_of(&cluster("[webhooks]\na-b = { url_env = 'U' }\na_b = { url_env = 'U' }"));
+    let variables = ["a-b", "a_b"].map(|name| file["webhooks"][name]["url_env"].clone());
+    assert_eq!(variables, ["WEBHOOK_A_B_URL", "WEBHOOK_A_B_URL_"]);
+}
+
+#[test]
+fn spellings_of_one_value_do_not_differ() {
+    let one = "[buckets.abc]\nquota = '1.5TB'\nexpire = '2w'\nretention = 'Governance:1w'";
+    let other =
+        r#"{"buckets": {"abc": {"quota": 1.5e12, "expire": "14d", "retention": "governance:7d", "versioning": "on"}}}"#;
+    assert_eq!(
+        actions(&difference(one, other, true)),
+        [("abc", EntryAction::Unchanged)]
+    );
+}
+
+#[test]
+fn what_is_left_out_stays_unless_it_is_pruned() {
+    let before = "[buckets.abc]\nquota = 5\nversioning = true\n[buckets.other]\n[keys.k]\nid = 'kkk'";
+    let kept = difference(before, "[buckets.abc]", false);
+    assert_eq!(
+        actions(&kept),
+        [("abc", EntryAction::Unchanged), ("other", EntryAction::NotInFile)]
+    );
+    assert_eq!(kept[0].not_in_file, ["quota"]);
+    let pruned = difference(before, "[buckets.abc]", true);
+    assert_eq!(
+        actions(&pruned),
+        [("abc", EntryAction::Change), ("other", EntryAction::Delete)]
+    );
+    assert_eq!(
+        Vec::from_iter(pruned[0].changed_fields().map(|field| field.name)),
+        ["quota"]
+    );
+}
+
+#[test]
+fn pruning_never_lifts_a_limit_of_a_key() {
+    let before = "[keys.k]\nid = 'kkk'\nuser = 'alice'\nrights = ['read']\ndisabled = true";
+    assert_eq!(
+        actions(&difference(before, "[keys.k]", true)),
+        [("k", EntryAction::Unchanged)]
+    );
+}
+
+#[test]
+fn a_name_that_two_keys_have_needs_an_id() {
+    let twins = cluster("[keys]\na = { id = 'id-1', name = 'twin' }\nb = { id = 'id-2', name = 'twin' }");
+    assert!(compare(&file("[keys.twin]"), &twins, false).is_err());
+    let all = compare(&file("[keys.twin]\n[keys.other]\nid = 'id-1'"), &twins, true).expect("one is left");
+    assert_eq!(all[1].old["id"], "id-2");
+}
+
+#[test]
+fn a_key_that_moves_never_has_its_new_rights_with_its_old_user_or_the_reverse() {
+    let key = |user, rights| format!("[keys.k]\nid = 'kkk'\nuser = {user}\nrights = {rights}");
+    let (of_alice, limited) = (key("'alice'", "'all'"), key("false", "['read']"));
+    let found = steps(&of_alice, &limited);
+    assert!(
+        matches!(found[..], [ChangeStep::Policy(Value::Object(_)), ChangeStep::User]),
+        "{found:?}"
+    );
+    assert_eq!(
+        steps(&limited, &of_alice),
+        [ChangeStep::User, ChangeStep::Policy(Value::Null)]
+    );
+    let found = steps(&limited, &key("'bob'", "['write']"));
+    let [ChangeStep::Policy(interim), ChangeStep::User, ChangeStep::Policy(_)] = &found[..] else {
+        panic!("{found:?}");
+    };
+    assert!(!interim.to_string().contains("Object"), "{interim}");
+}
+
+#[test]
+fn a_bucket_closes_first_and_opens_last() {
+    let open = "[buckets.abc]\npublic = true\nunsigned_writes = true\nquota = 5\nblock_public_access = false";
+    let closed = "[buckets.abc]\npublic = false\nunsigned_writes = false\nquota = false\nblock_public_access = true";
+    let found = steps(open, closed);
+    let order = matches!(
+        found[..],
+        [
+            ChangeStep::UnsignedWrites(false),
+            ChangeStep::PublicAccessBlock(_),
+            ChangeStep::Configuration(..),
+            ChangeStep::Policy(Value::Null)
+        ]
+    );
+    assert!(order, "{found:?}");
+    let found = steps(closed, open);
+    assert_eq!(found[1], ChangeStep::Configuration("quota", json!({ "Bytes": 5 })));
+    assert_eq!(
+        found[3..],
+        [
+            ChangeStep::PublicAccessBlock(Value::Null),
+            ChangeStep::UnsignedWrites(true)
+        ]
+    );
+}
+
+#[test]
+fn a_key_gains_rights_only_after_the_buckets_have_their_policies() {
+    let before = "[buckets.abc]\npublic = true\n[keys.k]\nid = 'kkk'\nrights = ['read']";
+    let found = steps(
+        before,
+        "[buckets.abc]\npublic = false\n[keys.k]\nrights = ['read', 'write']",
+    );
+    assert!(
+        matches!(
+            found[..],
+            [ChangeStep::Policy(Value::Null), ChangeStep::Policy(Value::Object(_))]
+        ),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn pruning_must_not_delete_what_a_rule_names() {
+    let before = "[buckets.abc]\nnotify = 'hook'\n[webhooks.hook]\nurl_env = 'URL'";
+    let (live, declared) = (cluster(before), file("[buckets.abc]\nnotify = 'hook'\n[webhooks]"));
+    let all = compare(&declared, &live, true).expect("comparable");
+    let mistakes = checks::mistakes(&all, &declared, &live, jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(
+        Vec::from_iter(mistakes.iter().map(|one| &one.why)),
+        ["webhooks.hook will not exist"]
+    );
+}
+
+#[test]
+fn a_mistake_in_json_has_its_line() {
+    let source = source("{\"buckets\": {\n\"a\\u0062c\": {\"tags\": {\"x\": \"{:\"},\n\"qouta\": 1}}}");
+    let mistakes = declared::read(&source, &|_| None).err().expect("a mistake");
+    let failure = source.failure(&mistakes[0]);
+    assert_eq!(failure.what, "f, line 3, buckets.abc.qouta: there is no such field");
+    assert_eq!(failure.advice, "did you mean quota?");
+    assert!(Source::parse("f".to_owned(), r#"{"keys": {}, "keys": {}}"#.to_owned(), Path::new("")).is_err());
+}

@@ -1,0 +1,46 @@
+//! `cluster space`: how much is stored, how much more fits, and for how long.
+
+use serde_json::json;
+
+use crate::byte_size::show_bytes;
+use crate::commands::connection::RestArgs;
+use crate::commands::wording::{amount, grouped};
+use crate::failure::Failure;
+use crate::terminal::print::{Printer, escape_control, print_warnings, table};
+
+/// Runs `cluster space`.
+pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {
+    let overview = rest.client_or_key()?.overview().await?;
+    let stored = overview.stored;
+    let mut lines = vec![format!(
+        "Stored: {} in {} and {}.",
+        show_bytes(stored.bytes),
+        amount(stored.objects, "object"),
+        amount(stored.buckets, "bucket")
+    )];
+    if let Some(room) = &overview.room {
+        lines.push(format!("Room for about {} more.", show_bytes(room.bytes)));
+        lines.push(escape_control(&room.message).into_owned());
+    }
+    lines.push(escape_control(&overview.forecast.message).into_owned());
+    if !overview.largest.is_empty() {
+        let mut rows = table(&["largest buckets", "size", "objects"]);
+        for bucket in &overview.largest {
+            rows.add([bucket.name.clone(), show_bytes(bucket.bytes), grouped(bucket.objects)]);
+        }
+        lines.push(format!("\n{rows}"));
+    }
+    let mut out = Printer::new(json);
+    out.lines(lines.join("\n"), || {
+        let all = overview.json();
+        json!({
+            "stored": all["stored"], "room": all["room"], "forecast": all["forecast"], "largest": all["largest"],
+            "warnings": all["warnings"],
+        })
+    })?;
+    out.finish()?;
+    if !json {
+        print_warnings(&overview.warnings);
+    }
+    Ok(())
+}
