@@ -208,7 +208,7 @@ def status(path, cookie, node=0, header=True, **headers):
 
 
 def weight(opened):
-    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than 185 KiB"):
+    with check(f"the first picture comes within {FIRST_PICTURE_MS_MAX} ms, and all of it weighs less than {BYTES_MAX // 1024} KiB"):
         with opened.page(URL) as page:
             sizes = {}
             page.on("response", lambda answer: sizes.update({answer.url: answer}) if "/console/" in answer.url else None)
