@@ -51,13 +51,13 @@ include-operation-id = ["create_key", "replace_key_policy", "replace_bucket_poli
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
-# Nor that a user exists, what each kind of configuration holds, which names and markers are valid, and that 5.0 is no count.
+# Nor that a user or webhook exists, what each kind of configuration holds, which names and markers are valid, and that 5.0 is no count.
 [[operations]]
 include-operation-id = [
     "change_bucket_ownership", "replace_bucket_configuration", "preview_expirations",
     "create_encryption_key", "delete_encryption_key", "test_webhook", "delete_webhook",
     "set_user_quota", "set_user_key_limit", "list_lost_objects", "delete_remote", "remote_key",
-    "start_import", "change_import", "import_keys", "finish_import",
+    "start_import", "change_import", "import_keys", "finish_import", "enable_audit",
 ]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
@@ -189,6 +189,6 @@ with check("thousands of requests made from the document are answered as it says
     (WORK / "schemathesis.log").write_text(done.stdout + done.stderr)
     lines = done.stdout.splitlines()
     print("              " + next((line.strip() for line in lines if " generated, " in line), "nothing was tested"))
-    assert done.returncode == 0, "\n".join(lines[-120:])
+    assert done.returncode == 0, done.stdout.partition("= WARNINGS =")[0][-12_000:] + done.stderr
 
 harness.finish()

@@ -39,7 +39,7 @@ class Operations(Transport):
         """Get the state of the audit log"""
         return self._json(Request("GET", "/v1/audit"))
 
-    def enable_audit(self, body: models.AuditOptions) -> models.AuditStatus:
+    def enable_audit(self, body: models.AuditOptions | None = None) -> models.AuditStatus:
         """Turn the audit log on, or replace its options
 
         Once answered, every node and gateway records. Records that wait for the old target go to the new one.
