@@ -1,0 +1,339 @@
+//! Finds the changes that the cluster would refuse, before the first one is made. This is pure.
+//!
+//! Only what changes is judged, so a value that an earlier release has stored does not fail while it stays.
+//!
+//! **Weak**: some refusals depend on more than settings, such as an OpenID provider that does not answer.
+
+mod buckets;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_objects::admin::keys::check_chosen_key;
+use holdfast_objects::audit_log::target::KEEP_DAYS_MAX;
+use holdfast_objects::events::webhooks::{Webhook, WebhookError};
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::difference::{EntryAction, EntryDifference};
+use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
+use super::state::{LiveState, Mistake, OTHER_SECRET, Section, Sections, strings, suggestion};
+use super::values::{refused, written};
+use crate::commands::arguments::DAY_S;
+
+/// A suggestion compares a name with all others, so only the first mistakes get one.
+const SUGGESTIONS_MAX: usize = 20;
+
+pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, now: Timestamp) -> Vec<Mistake> {
+    let (names, mut mistakes) = (names_afterwards(all, live), Vec::new());
+    for entry in all.iter().filter(|entry| entry.action != EntryAction::Delete) {
+        let mut check = EntryCheck {
+            entry,
+            names: &names,
+            mistakes: &mut mistakes,
+        };
+        if entry.section == Section::Buckets && entry.action != EntryAction::NotInFile {
+            check.bucket_references(live);
+            if declared[&Section::Buckets][&entry.name].fields["public"] == false {
+                check.private_bucket();
+            }
+        }
+        if entry.section == Section::Audit {
+            check.audit(live);
+        }
+        if !entry.has_work() {
+            continue;
+        }
+        check.fields(now);
+        match entry.section {
+            Section::Buckets => check.bucket(live.is_operator),
+            Section::Keys => check.key(live),
+            Section::Roles => check.role(),
+            Section::Webhooks => check.webhook(),
+            Section::Users if !live.sections[&Section::Users].contains_key(&entry.name) => {
+                check.reference("", Section::Users, &entry.name);
+            }
+            Section::Oidc
+                if entry.new["issuer"]
+                    .as_str()
+                    .is_some_and(|url| url.contains("/.well-known/")) =>
+            {
+                check.refuse(
+                    "issuer",
+                    "it is the address of a document",
+                    "end the URL before /.well-known/",
+                );
+            }
+            Section::Cluster if entry.new["throttle"] == 0 => {
+                check.refuse(
+                    "throttle",
+                    "no data could move",
+                    "write a size such as \"64MiB\", or false",
+                );
+            }
+            _ => {}
+        }
+    }
+    mistakes
+}
+
+/// The names that exist after the change. A section that this client cannot read is absent.
+type Names = BTreeMap<Section, BTreeSet<String>>;
+
+fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
+    let mut names = Names::new();
+    let mut users = BTreeMap::new();
+    for (section, entries) in &live.sections {
+        names.insert(*section, entries.keys().cloned().collect());
+    }
+    for (id, key) in live.sections.get(&Section::Keys).into_iter().flatten() {
+        users.insert(id.as_str(), &key.fields["user"]);
+    }
+    for entry in all {
+        let is_key = entry.section == Section::Keys;
+        let name = entry.new["id"].as_str().filter(|_| is_key).unwrap_or(&entry.name);
+        let of_section = names.entry(entry.section).or_default();
+        if entry.action == EntryAction::Delete {
+            of_section.remove(name);
+            users.remove(if is_key { name } else { "" });
+        } else {
+            of_section.extend((!is_key || entry.new["id"].is_string()).then(|| name.to_owned()));
+            users.extend(is_key.then_some((name, &entry.new["user"])));
+        }
+    }
+    if let Some(ids) = names.get_mut(&Section::Keys) {
+        ids.extend(live.root_key_id.clone());
+        let users = users.into_values().filter_map(Value::as_str);
+        names.insert(Section::Users, users.map(str::to_owned).collect());
+    }
+    names
+}
+
+struct EntryCheck<'a> {
+    entry: &'a EntryDifference,
+    names: &'a Names,
+    mistakes: &'a mut Vec<Mistake>,
+}
+
+impl EntryCheck<'_> {
+    fn refuse(&mut self, field: &str, why: impl Into<String>, advice: impl Into<String>) {
+        let wrong = (why.into(), advice.into());
+        (self.mistakes).push(Mistake::new(self.entry.section, &self.entry.name, field, wrong));
+    }
+
+    fn exists(&self, section: Section, name: &str) -> bool {
+        self.names.get(&section).is_none_or(|names| names.contains(name))
+    }
+
+    fn reference(&mut self, field: &str, section: Section, name: &str) {
+        if self.exists(section, name) {
+            return;
+        }
+        let (why, mut advice) = match section {
+            Section::Users => (
+                format!("no key will belong to the user {name}"),
+                format!("declare a key with user = \"{name}\""),
+            ),
+            Section::Keys => (
+                format!("no key will have the id {name}"),
+                "name a key by its `id`".to_owned(),
+            ),
+            _ => {
+                let title = section.title(name);
+                (format!("{title} will not exist"), format!("declare [{title}]"))
+            }
+        };
+        if self.mistakes.len() < SUGGESTIONS_MAX {
+            let nearest = suggestion(name, self.names[&section].iter().map(String::as_str));
+            if nearest.ends_with('?') {
+                advice = format!("{nearest} Else {advice}");
+            }
+        }
+        self.refuse(field, why, advice);
+    }
+
+    fn fields(&mut self, now: Timestamp) {
+        let entry = self.entry;
+        for field in fields_of(entry.section) {
+            let (name, new) = (field.name, &entry.new[field.name]);
+            // Only a key can change without its secret, because the other routes replace the whole entry.
+            let needs_secret = entry.section != Section::Keys || entry.action == EntryAction::Create;
+            if let Some(variable) = entry.unset.get(name).filter(|_| needs_secret) {
+                self.refuse(name, format!("the variable {variable} is not set"), "set it");
+            } else if field.kind.is_secret() && needs_secret && *new == OTHER_SECRET {
+                let why = "the cluster takes this entry only whole, and its secret cannot be read back";
+                self.refuse(name, why, format!("add {name}_env or {name}_file"));
+            } else if new.is_null() && required_fields(entry.section).contains(&name) {
+                let advice = match field.kind {
+                    FieldKind::Policy => "add a list of rights, or a policy".to_owned(),
+                    FieldKind::Secret => format!("add {name}_env or {name}_file"),
+                    _ => format!("add {name}"),
+                };
+                self.refuse(name, "it is missing", advice);
+            }
+            if !entry.changes(name) {
+                continue;
+            }
+            let follows_copies = name.ends_with("_quorum") && entry.changes("copies");
+            if field.life == FieldLife::Fixed && entry.action == EntryAction::Change && !follows_copies {
+                let old = written(field.kind, &entry.old[name]).to_string();
+                let advice = "keep that value, or declare a new bucket or key under another name and id";
+                self.refuse(name, format!("it is fixed at creation, and is {old:.80}"), advice);
+            }
+            match field.kind {
+                FieldKind::Time
+                    if new
+                        .as_str()
+                        .and_then(|time| time.parse().ok())
+                        .is_some_and(|time| now >= time) =>
+                {
+                    self.refuse(name, "this time has passed", "choose a later one, or remove the entry");
+                }
+                FieldKind::Policy if !new.is_null() => self.policy(name),
+                _ => {}
+            }
+        }
+    }
+
+    fn policy(&mut self, field: &str) {
+        let holder = match self.entry.section {
+            Section::Buckets => PolicyHolder::Bucket(&self.entry.name),
+            _ => PolicyHolder::AccessKey,
+        };
+        let text = self.entry.new[field].to_string();
+        match AccessPolicy::text_of(text.as_bytes()).and_then(|text| AccessPolicy::parse(text, holder)) {
+            Ok(policy) if self.entry.section == Section::Buckets => {
+                // The cluster's own id is a principal, too. We leave that to the server.
+                let is_cluster_id = |name: &str| name.len() >= 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+                for name in policy.named_users() {
+                    if !self.exists(Section::Keys, &name) && !is_cluster_id(&name) {
+                        self.reference(field, Section::Users, &name);
+                    }
+                }
+            }
+            Ok(_) => {}
+            Err(error) => self.refuse(
+                field,
+                refused(error).0,
+                "correct it; docs/use/rights.md has the grammar",
+            ),
+        }
+    }
+
+    /// A name that stays is judged only if pruning would delete what it names.
+    fn lasting_reference(&mut self, field: &str, section: Section, name: &str, live: &LiveState) {
+        if self.entry.changes(field) || live.sections.get(&section).is_some_and(|all| all.contains_key(name)) {
+            self.reference(field, section, name);
+        }
+    }
+
+    fn audit(&mut self, live: &LiveState) {
+        let new = &self.entry.new;
+        for (field, section) in [("bucket", Section::Buckets), ("webhook", Section::Webhooks)] {
+            if let Some(name) = new[field].as_str() {
+                self.lasting_reference(field, section, name, live);
+            }
+        }
+        if new["bucket"].is_string() && new["webhook"].is_string() {
+            self.refuse(
+                "webhook",
+                "the log goes to a bucket or to a webhook",
+                "keep one of them",
+            );
+        } else if new["prefix"].is_string() && new["bucket"].is_null() {
+            self.refuse("prefix", "it needs a bucket", "add one, or leave the prefix out");
+        }
+        if new["keep"].as_u64() > Some(KEEP_DAYS_MAX.into()) {
+            let why = format!("the cluster keeps records for {KEEP_DAYS_MAX} days at most");
+            self.refuse("keep", why, "send them to a bucket to keep them longer");
+        }
+    }
+
+    fn key(&mut self, live: &LiveState) {
+        let (entry, new) = (self.entry, &self.entry.new);
+        let (id, secret) = (new["id"].as_str(), new["secret"].as_str());
+        if entry.action == EntryAction::Create {
+            // The function checks both at once, so each is tried with a valid partner.
+            if let Some(Err(why)) = id.map(|id| check_chosen_key(id, "a valid secret")) {
+                self.refuse("id", why, "choose another, or leave it out");
+            } else if id.is_some() && id == live.root_key_id.as_deref() {
+                self.refuse(
+                    "id",
+                    "it is the root key, which cannot be declared",
+                    "remove this entry",
+                );
+            } else if id.is_some_and(|id| self.exists(Section::Users, id)) {
+                self.refuse(
+                    "id",
+                    "it is the name of a user, and policies name both alike",
+                    "choose another id",
+                );
+            }
+            if let Some(Err(why)) = secret.map(|secret| check_chosen_key("valid-id", secret)) {
+                self.refuse("secret", why, "make one with `openssl rand -hex 20`");
+            }
+            return;
+        }
+        let is_strong =
+            |secret: &str| (16..=128).contains(&secret.len()) && secret.bytes().all(|byte| byte.is_ascii_graphic());
+        if entry.changes("secret") && !secret.is_some_and(is_strong) {
+            let why = "a secret that replaces another needs 16 to 128 ASCII characters, and no spaces";
+            self.refuse("secret", why, "make one with `openssl rand -hex 20`");
+        }
+        if entry.changes("policy")
+            && new["policy"].is_null()
+            && !(new["boundary"].is_null() && new["expires"].is_null())
+        {
+            let why = "a key would lose its boundary and its expiry with its policy";
+            self.refuse("policy", why, "write rights = [\"admin\"]");
+        }
+    }
+
+    fn role(&mut self) {
+        let new = &self.entry.new;
+        if new["max_duration"].as_u64() > Some(7 * DAY_S) {
+            self.refuse(
+                "max_duration",
+                "a temporary key lasts 7 days at most",
+                "choose a shorter time",
+            );
+        }
+        for who in strings(&new["trust"]) {
+            match who.splitn(3, ':').collect::<Vec<_>>()[..] {
+                ["key", id] => self.reference("trust", Section::Keys, id),
+                ["user", name] if !name.is_empty() => {}
+                ["group" | "subject", provider, name] if !name.is_empty() && !name.contains('*') => {
+                    self.reference("trust", Section::Oidc, provider);
+                }
+                _ => self.refuse(
+                    "trust",
+                    format!("a role cannot trust {who:.80}"),
+                    "write key:ID, user:NAME, group:PROVIDER:GROUP or subject:PROVIDER:SUBJECT, without wildcards",
+                ),
+            }
+        }
+    }
+
+    fn webhook(&mut self) {
+        let new = &self.entry.new;
+        if new["backlog_max"] == 0 {
+            self.refuse("backlog_max", "it must be at least 1", "raise it, or leave it out");
+        }
+        let Some(url) = new["url"].as_str() else { return };
+        let webhook = Webhook {
+            url: url.to_owned(),
+            token: new["token"].as_str().map(str::to_owned),
+            ca: new["ca"].as_str().map(str::to_owned),
+            backlog_max: None,
+        };
+        // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
+        let is_local = |why: &WebhookError| matches!(why, WebhookError::Http(_)) && webhook.ca.is_none();
+        if let Some(why) = webhook.validate().err().filter(|why| !is_local(why)) {
+            self.refuse(
+                "",
+                format!("the webhook cannot be used: {why}"),
+                "check its url, token and ca",
+            );
+        }
+    }
+}
