@@ -453,3 +453,17 @@ def test_status_and_metrics_tell_the_age_of_the_last_whole_backup(site, archive)
     assert str(archive.place) in site.holdfast("cluster", "status").stdout
     archive.create("--warn-after", "1h")
     until(lambda: "backup_old" not in site.findings())
+
+
+@soak
+@one_node
+def test_the_usage_history_is_not_backed_up_and_hinders_no_restore(site, archive, new_site):
+    target = new_site()
+    photos(site)
+    refusal(target.s3().head_bucket, Bucket="photos")
+    for one in (site, target):
+        until(lambda one=one: sum(one.rest("GET", "/v1/overview")["last_day"]["requests"]))
+    assert "1 bucket, 3 versions" in archive.said("create")
+    archive.restore(target)
+    assert bucket_names(target.s3()) == ["photos"]
+    assert target.rest("GET", "/v1/overview")["stored"] == site.rest("GET", "/v1/overview")["stored"]

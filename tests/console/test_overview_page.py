@@ -23,6 +23,7 @@ def inspect(page, name):  # noqa: F811
     for size, theme in (("narrow", "light"), ("narrow", "dark"), ("wide", "dark"), ("wide", "light")):
         page.set_viewport_size(browser.SIZES[size])
         page.emulate_media(color_scheme=theme)
+        page.evaluate("scrollTo(0, 0)")
         browser.picture(page, f"{name}-{size}-{theme}", full=True)
         assert browser.violations(page) == [] and browser.overflows(page) <= 0, (name, size, theme)
 
