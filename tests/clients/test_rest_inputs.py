@@ -29,7 +29,8 @@ DOCUMENT: Json = HTTP.get(f"{REST_ENDPOINTS[0]}/v1/openapi.json").json()
 ROUTES = {route["operationId"]: (method, path, route) for path, item in DOCUMENT["paths"].items() for method, route in item.items()}
 BODY, CRC = b"123456789", "rosUhgp5mIg="
 PUTS, READS, UPLOAD = "put_object post_object post_form", "read_object look_at_object", "begin_or_complete_upload"
-VERSION_LISTINGS = ["list_objects", "list_versions", "plan_rewind"]
+# These take `key` as an optional filter.
+LISTINGS = ["list_objects", "list_versions", "plan_rewind", "export_versions", "search_audit"]
 LONG_AGO, FAR_AHEAD = "2001-01-01T00:00:00Z", "2999-01-01T00:00:00.000Z"
 IMPORT_NEEDS: dict[str, Json] = {"start_import": {".remote": "itself"}, "change_import": {".paused": True},
                                  "import_keys": {".keys": ["a"]}, "finish_import": {".abandon": True}}
@@ -63,7 +64,7 @@ def call(op: str, given: Json | None = None, body: bytes = BODY, **more: Any) ->
     """Puts each input where the document wants it. One that the operation does not have goes into the query."""
     method, path, route = ROUTES[op]
     places = inputs_of(op)
-    named = ("bucket",) if op in VERSION_LISTINGS else ("bucket", "key")
+    named = ("bucket",) if op in LISTINGS else ("bucket", "key")
     given = {name: "probed" for name in named if name in places} | (given or {}) | more
     headers = {"Authorization": given.pop("grant", f"Bearer {ADMIN_TOKEN}")}
     at: dict[str, Json] = {"path": {}, "query": {}, "header": headers, "body": {}}
@@ -146,7 +147,7 @@ ok("set_remote", {".url": harness.S3_ENDPOINTS[0], ".access_key_id": harness.ACC
                   ".region": harness.REGION, ".ca": Path(harness.CA_FILE).read_text() if harness.CA_FILE else None}, name="itself")
 
 
-@probe("*", "bucket")
+@probe(" ".join(ROUTES.keys() - {"search_audit"}), "bucket")
 def _(op: str, name: str) -> None:
     bucket = fresh()
     response = call(op, needs(op), bucket=bucket)
@@ -154,7 +155,7 @@ def _(op: str, name: str) -> None:
     assert op in ("look_at_object", "start_import") or bucket in response.text
 
 
-@probe(" ".join(ROUTES.keys() - VERSION_LISTINGS), "key")
+@probe(" ".join(ROUTES.keys() - LISTINGS), "key")
 def _(op: str, name: str) -> None:
     """The response names the new key, or finds nothing under it."""
     given, key = needs(op), fresh()
@@ -396,6 +397,14 @@ def _(op: str, name: str) -> None:
 @probe("change_bucket_ownership", ".unsigned_writes")
 def _(op: str, name: str) -> None:
     assert ok(op, {name: True}, bucket=ok("create_bucket", bucket=fresh())["name"])[name[1:]] is True
+
+
+@probe("change_bucket_ownership", ".acl .public_access_block")
+def _(op: str, name: str) -> None:
+    bucket, value = ok("create_bucket", bucket=fresh())["name"], {"read": ["alice"]} if name == ".acl" else ["BlockPublicAcls"]
+    ok(op, {".object_ownership": "ObjectWriter"}, bucket=bucket)
+    ok(op, {name: value}, bucket=bucket)
+    assert ok("bucket_ownership", bucket=bucket)[name[1:]] == value
 
 
 @probe("change_bucket_defaults", ".object_ownership")
@@ -905,10 +914,44 @@ def _(op: str, name: str) -> None:
     assert call("read_object", bucket="locks", key=move["to_key"]).content == BODY and not call("read_object", key=move["key"]).ok
 
 
+@probe("metrics", "sizes")
+def _(op: str, name: str) -> None:
+    assert ["holdfast_bucket_objects{" in call(op, sizes=value).text for value in ("true", "false")] == [True, False]
+
+
+@probe("enable_audit", ".bucket .prefix .webhook .reads .keep_days")
+def _(op: str, name: str) -> None:
+    to_bucket = {".bucket": ok("create_bucket", bucket=fresh())["name"], ".prefix": "log/"}
+    ok("set_webhook", {"name": "audited", ".url": RECEIVER.url})
+    given = {".webhook": {name: "audited"}, ".reads": {name: False}, ".keep_days": {name: 7}}.get(name, to_bucket)
+    assert ok(op, given)["options"][name[1:]] == given[name]
+
+
+ok("enable_audit", {".reads": False})
+ok("create_bucket", bucket="audited")
+for listed in ("a", "b/c"):
+    ok("put_object", bucket="audited", key=listed)
+ok("delete_object", bucket="audited", key="a")
+assert call("read_object", bucket="audited", key="secret", grant="Bearer wrong").status_code in (401, 403)
+
+
+@probe("search_audit", "bucket key prefix who operation refused since until limit")
+def _(op: str, name: str) -> None:
+    everything = ["secret", "a", "b/c", "a", None]
+    value, keys = {"bucket": ("audited", everything), "key": ("a", ["a", "a"]), "prefix": ("b/", ["b/c"]), "who": ("admin", everything[1:]),
+                   "operation": ("deleteobject", ["a"]), "refused": ("true", ["secret"]), "since": (FAR_AHEAD, []), "until": (LONG_AGO, []),
+                   "limit": (1, ["secret"])}[name]
+    deadline = time.monotonic() + 30
+    while (found := [one.get("key") for one in ok(op, {"bucket": "audited", name: value})["records"]]) != keys:
+        assert time.monotonic() < deadline, found
+        time.sleep(0.2)
+
+
+ok("disable_audit")
 probe.check_complete()
 
 with check("every route refuses the parameters of all other routes"):
-    parameters = {name for op in ROUTES for name, place in inputs_of(op).items() if place == "query"}
+    parameters = {name for op in ROUTES.keys() - {"metrics"} for name, place in inputs_of(op).items() if place == "query"}
     for op in (op for op, (_, _, route) in ROUTES.items() if "401" in route["responses"]):
         given = {name: "none" for name, place in inputs_of(op).items() if place == "path"} | needs(op)
         quorums = {"r", "w", "wait"} if inputs_of(op).keys() & {"r", "w"} else set()

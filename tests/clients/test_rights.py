@@ -270,6 +270,8 @@ def every_route(door: Rest, at: Target) -> Iterator[tuple[str, Answer]]:
     values |= {"name": "share-links", "version_id": "null", "to": "2020-01-01T00:00:00Z"}
     bodies = {
         "post /v1/buckets": {"name": at.bucket},
+        "post /v1/buckets/{bucket}/delete": {"objects": [{"key": at.key}]},
+        "post /v1/buckets/{bucket}/move": {"objects": [{"key": at.key, "to_key": f"{at.key}.moved"}]},
         "post /v1/keys": {"name": "mine"},
         "put /v1/buckets/{bucket}/ownership": {"object_ownership": "ObjectWriter"},
         "put /v1/buckets/{bucket}/versioning": {"versioning": "enabled"},

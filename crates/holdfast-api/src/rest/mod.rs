@@ -317,6 +317,7 @@ fn router(shared: Arc<RestState>) -> Router<()> {
 /// All routes, for the router and the OpenAPI document.
 fn resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::with_openapi(openapi::frame())
+        .merge(access_resources())
         .merge(import_resources())
         .merge(backup_resources())
         .merge(audit_resources())
@@ -395,6 +396,15 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::repair::report, cluster::repair::begin))
         .routes(routes!(cluster::lost_objects::list))
         .routes(routes!(cluster::free_space::begin))
+        .routes(routes!(cluster::health::live))
+        .routes(routes!(cluster::health::ready))
+        .routes(routes!(cluster::metrics::read))
+        .routes(routes!(cluster::usage::top))
+        .routes(routes!(cluster::usage::overview))
+}
+
+fn access_resources() -> OpenApiRouter<Arc<RestState>> {
+    OpenApiRouter::new()
         .routes(routes!(access::keys::list, access::keys::create))
         .routes(routes!(access::keys::delete))
         .routes(routes!(access::keys::disable))
@@ -413,16 +423,15 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(access::roles::set, access::roles::delete))
         .routes(routes!(access::providers::list))
         .routes(routes!(access::providers::set, access::providers::delete))
-        .routes(routes!(cluster::health::live))
-        .routes(routes!(cluster::health::ready))
-        .routes(routes!(cluster::metrics::read))
-        .routes(routes!(cluster::usage::top))
-        .routes(routes!(cluster::usage::overview))
 }
 
 fn audit_resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::new()
-        .routes(routes!(cluster::audit::status, cluster::audit::enable, cluster::audit::disable))
+        .routes(routes!(
+            cluster::audit::status,
+            cluster::audit::enable,
+            cluster::audit::disable
+        ))
         .routes(routes!(cluster::audit::search))
 }
 
