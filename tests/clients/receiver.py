@@ -9,6 +9,8 @@ from typing import Any
 class Receiver:
     def __init__(self, port: int = 0) -> None:
         self.records: list[dict[str, Any]] = []
+        # The records of the audit log, which come as JSON lines.
+        self.audit_records: list[dict[str, Any]] = []
         self.authorizations: set[str | None] = set()
         # Events of these keys are answered with 500.
         self.refused: set[str] = set()
@@ -21,7 +23,10 @@ class Receiver:
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                records = json.loads(self.rfile.read(int(self.headers["Content-Length"]))).get("Records", [])
+                body = self.rfile.read(int(self.headers["Content-Length"]))
+                is_audit = self.headers["Content-Type"] == "application/x-ndjson"
+                receiver.audit_records += map(json.loads, body.splitlines() if is_audit else [])
+                records = [] if is_audit else json.loads(body).get("Records", [])
                 is_refused = any(record["s3"]["object"]["key"] in receiver.refused for record in records)
                 receiver.records += [] if is_refused else records
                 receiver.authorizations.add(self.headers["Authorization"])

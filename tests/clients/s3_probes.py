@@ -292,6 +292,13 @@ _rules += [
     (f"{REPLICATION_RULE}/Destination", {}, "Bucket=arn:aws:s3:::another StorageClass=STANDARD"),
     (REPLICATION_RULE, {f"{REPLICATION_RULE}/DeleteMarkerReplication/Status": "Enabled"}, "Filter/Prefix=a Filter/And/Prefix=a"),
 ]
+_logging = "/BucketLoggingStatus/LoggingEnabled"
+_target = {f"{_logging}/TargetBucket": "model-logs", f"{_logging}/TargetPrefix": "p"}
+_date_source = f"{_logging}/TargetObjectKeyFormat/PartitionedPrefix/PartitionDateSource"
+PROBES[f"{_logging}/TargetBucket"] = [Probe("model-logs", "<TargetBucket>model-logs<", _target, "no-such-bucket")]
+PROBES[f"{_logging}/TargetPrefix"] = [Probe("other", "<TargetPrefix>other<", _target)]
+PROBES[f"{_logging}/TargetObjectKeyFormat/SimplePrefix"] = [Probe("", "<SimplePrefix", _target)]
+PROBES[_date_source] = [Probe(value, f"<PartitionDateSource>{value}<", _target) for value in MODEL.shape_for("PartitionDateSource").enum]
 _noncurrent = f"{LIFECYCLE_RULE}/NoncurrentVersionExpiration"
 # These show that an element is stored. The script of its feature shows what it does.
 _rule, _all = f"{WEBSITE}/RoutingRules/RoutingRule", f"{WEBSITE}/RedirectAllRequestsTo"

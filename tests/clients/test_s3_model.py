@@ -26,9 +26,9 @@ REFUSALS = ("400 InvalidArgument", "501 NotImplemented")
 SLOW = ("PutBucketCors", "PutBucketWebsite", "PutBucketPolicy", "PutPublicAccessBlock")
 SLOW += ("PutBucketAcl", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls")
 SLOW += ("PutBucketTagging", "PutBucketLifecycleConfiguration", "PutBucketEncryption", "PutBucketNotificationConfiguration")
-SLOW += ("PutBucketVersioning", "PutObjectLockConfiguration", "PutBucketReplication")
+SLOW += ("PutBucketVersioning", "PutObjectLockConfiguration", "PutBucketReplication", "PutBucketLogging")
 CONFIGURATIONS = ("acl", "ownershipControls", "cors", "website", "tagging", "lifecycle", "encryption", "notification")
-CONFIGURATIONS += ("versioning", "object-lock", "replication")
+CONFIGURATIONS += ("versioning", "object-lock", "replication", "logging")
 # These operations need a bucket with object lock.
 ON_LOCKS = ("GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold")
 WITH_LOCK = {"x-amz-bucket-object-lock-enabled": "true"}
@@ -49,7 +49,7 @@ class Scene:
 
     def __init__(self) -> None:
         self.s3 = s3 = Client(S3_ENDPOINTS[0], "model")
-        for bucket in ("/model", "/model-empty"):
+        for bucket in ("/model", "/model-empty", "/model-logs"):
             s3.send_signed("PUT", bucket, WITH_ACLS).expect("200")
         self.locked = Client(S3_ENDPOINTS[0], "model-locked")
         self.locked.ask("PUT", "", WITH_LOCK, key="").expect("200")

@@ -63,7 +63,11 @@ impl ServerAccessLine<'_> {
             bare(self.request_id),
             bare(self.operation),
             // A key that is a single dash must not read as no key.
-            bare(&if self.key == "-" { "%2D".into() } else { url::encode_path(self.key) }),
+            bare(&if self.key == "-" {
+                "%2D".into()
+            } else {
+                url::encode_path(self.key)
+            }),
             quoted(self.request),
             bare(&number(Some(self.status.into()).filter(|status| *status > 0))),
             bare(self.error),
@@ -176,6 +180,9 @@ mod tests {
     fn operations_are_named_by_method_and_resource() {
         assert_eq!(logged_operation("GET", "GetBucketVersioning"), "REST.GET.VERSIONING");
         assert_eq!(logged_operation("PUT", "PutObjectTagging"), "REST.PUT.OBJECT_TAGGING");
-        assert_eq!(logged_operation("PUT", "PutBucketLifecycleConfiguration"), "REST.PUT.LIFECYCLE");
+        assert_eq!(
+            logged_operation("PUT", "PutBucketLifecycleConfiguration"),
+            "REST.PUT.LIFECYCLE"
+        );
     }
 }

@@ -132,7 +132,9 @@ impl RequestAudit {
             name.clone_into(&mut record.operation);
         }
         (record.bytes_in, record.bytes_out) = (end.bytes_in, end.bytes_out);
-        finished.submit(&self.backend, self.kind == AuditedAs::Read, |record| self.details(end, record));
+        finished.submit(&self.backend, self.kind == AuditedAs::Read, |record| {
+            self.details(end, record)
+        });
     }
 
     fn details(&self, end: &RequestEnd<'_>, record: &AuditRecord) -> AccessDetails {

@@ -106,7 +106,11 @@ pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Opti
     let (route, subject) = routes.find_map(|route| Some((route, route.subject_in(path)?)))?;
     let has_session = headers.contains_key(COOKIE) && !headers.contains_key(AUTHORIZATION);
     Some(AuditedRequest {
-        front_end: if has_session || path.starts_with("/console") { "console" } else { "rest" },
+        front_end: if has_session || path.starts_with("/console") {
+            "console"
+        } else {
+            "rest"
+        },
         kind: route.kind,
         operation: route.operation.clone(),
         subject: url::decode(subject).unwrap_or(subject.into()).into_owned(),

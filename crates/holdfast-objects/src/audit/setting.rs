@@ -31,8 +31,14 @@ pub struct AuditSetting {
 #[serde(rename_all = "snake_case")]
 pub enum AuditTarget {
     /// The id keeps the log from whoever creates a bucket of this name later.
-    Bucket { name: String, id: u64, prefix: String },
-    Webhook { name: String },
+    Bucket {
+        name: String,
+        id: u64,
+        prefix: String,
+    },
+    Webhook {
+        name: String,
+    },
 }
 
 impl AuditSetting {
@@ -106,7 +112,11 @@ impl AuditScope {
     /// The scope for a request that began in this one and ends in `later`. So the requests that turn the log on and off
     /// are both recorded.
     pub(super) fn until(self, later: impl FnOnce() -> Self) -> Self {
-        if self.writes == AuditCertainty::Wanted { self } else { later() }
+        if self.writes == AuditCertainty::Wanted {
+            self
+        } else {
+            later()
+        }
     }
 
     pub(super) const fn certainty(self, is_read: bool) -> AuditCertainty {

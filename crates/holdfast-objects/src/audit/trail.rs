@@ -116,7 +116,12 @@ impl FinishedTrail {
             bucket.deletions == 0 || bucket.created_ms <= self.began_ms || self.record.operation == "CreateBucket"
         });
         let signature = self.signature;
-        let details = |record: &AuditRecord| Some(AccessDetails { signature, ..details(record) });
+        let details = |record: &AuditRecord| {
+            Some(AccessDetails {
+                signature,
+                ..details(record)
+            })
+        };
         backend.audit(scope, is_read, bucket.map(|bucket| &**bucket), self.record, details);
     }
 }

@@ -140,7 +140,11 @@ impl SealedBatch {
             }
             previous = Some(record);
         }
-        names.extend(terms.contains(&SearchTerm::Operation(RECORDS_DROPPED)).then_some(HAS_DROPS));
+        names.extend(
+            terms
+                .contains(&SearchTerm::Operation(RECORDS_DROPPED))
+                .then_some(HAS_DROPS),
+        );
         names.push_str(&NameFilter::of(&terms).encode());
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         let body = encoder.write_all(lines).and_then(|()| encoder.finish());

@@ -179,7 +179,8 @@ impl<'a> AuditScan<'a> {
             let filter = NameFilter::decode(names.trim_start_matches(HAS_DROPS));
             Some(ListedBatch {
                 name,
-                may_match: name.newest_us >= self.query.since_us && self.terms.iter().all(|term| filter.may_have(*term)),
+                may_match: name.newest_us >= self.query.since_us
+                    && self.terms.iter().all(|term| filter.may_have(*term)),
                 has_drops: names.starts_with(HAS_DROPS),
             })
         });
@@ -217,7 +218,10 @@ impl<'a> AuditScan<'a> {
             && is(&self.bucket_id, &record.bucket_id)
             && is(&query.bucket, &record.bucket)
             && is(&query.key, &record.key)
-            && query.prefix.as_ref().is_none_or(|prefix| record.key.starts_with(prefix))
+            && query
+                .prefix
+                .as_ref()
+                .is_none_or(|prefix| record.key.starts_with(prefix))
             && (query.who.as_ref()).is_none_or(|who| record.client_names().any(|name| name == who))
             && (query.operation.as_ref()).is_none_or(|name| name.eq_ignore_ascii_case(&record.operation))
             && (!query.is_refused || record.is_refusal())

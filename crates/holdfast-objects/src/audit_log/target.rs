@@ -71,7 +71,10 @@ pub async fn enable(
 ) -> RequestResult<AuditSetting> {
     if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
         let message = format!("the cluster keeps records for 1 to {KEEP_DAYS_MAX} days");
-        return Err(RequestError::bad_request(message, "send them to a bucket to keep them longer"));
+        return Err(RequestError::bad_request(
+            message,
+            "send them to a bucket to keep them longer",
+        ));
     }
     // An older member would record nothing, and would show the hidden bucket to its clients.
     require_versions_level(backend)?;
@@ -143,7 +146,11 @@ pub(crate) enum AuditReceiver {
 pub(crate) type CachedSender = Option<(webhooks::Webhook, Arc<WebhookSender>)>;
 
 impl AuditReceiver {
-    pub(crate) async fn open(backend: &Backend, target: &AuditTarget, cached: &mut CachedSender) -> Result<Self, String> {
+    pub(crate) async fn open(
+        backend: &Backend,
+        target: &AuditTarget,
+        cached: &mut CachedSender,
+    ) -> Result<Self, String> {
         match target {
             AuditTarget::Bucket { name, id, prefix } => {
                 let bucket = backend.client.bucket(name).await;
@@ -174,7 +181,10 @@ impl AuditReceiver {
                 let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
                 put.await.map_err(cause_of)
             }
-            Self::Webhook(sender) => sender.send_as(JSON_LINES, lines).await.map_err(|error| error.to_string()),
+            Self::Webhook(sender) => sender
+                .send_as(JSON_LINES, lines)
+                .await
+                .map_err(|error| error.to_string()),
         }
     }
 }

@@ -47,8 +47,14 @@ pub struct AuditWriter {
 impl AuditWriter {
     pub fn start(backend: &Arc<Backend>) -> Self {
         describe_counter!(RECORDS_METRIC, "Audit records that this server has stored.");
-        describe_counter!(DROPPED_METRIC, "Records that are missing in the audit log or in a bucket's access log.");
-        describe_counter!(FAILURES_METRIC, "Attempts to store or deliver audit records that failed and will be repeated.");
+        describe_counter!(
+            DROPPED_METRIC,
+            "Records that are missing in the audit log or in a bucket's access log."
+        );
+        describe_counter!(
+            FAILURES_METRIC,
+            "Attempts to store or deliver audit records that failed and will be repeated."
+        );
         // An alert on the growth of a counter needs its first value.
         for name in [RECORDS_METRIC, DROPPED_METRIC, FAILURES_METRIC] {
             counter!(name).absolute(0);

@@ -206,7 +206,10 @@ mod tests {
             let records = intake.entries.iter().map(|entry| &entry.record);
             (records.filter(|record| record.principal == principal && record.address == address)).count()
         };
-        assert_eq!([kept("quiet", "a"), kept("", "b"), kept("", "a")], [1, 1, OF_STRANGER_MAX]);
+        assert_eq!(
+            [kept("quiet", "a"), kept("", "b"), kept("", "a")],
+            [1, 1, OF_STRANGER_MAX]
+        );
         assert!(intake.dropped["loud"] > 0);
         let dropped: u64 = intake.dropped.values().sum();
         assert_eq!(intake.entries.len() + dropped as usize, 2 * FLOOD + 2);

@@ -106,7 +106,11 @@ impl Job for AuditDelivery {
                 warn!(why, "audit records wait for their target; see `holdfast audit status`");
                 record(backend, "DeliveryFailed", why.clone());
             } else {
-                record(backend, "DeliveryResumed", format!("{} takes records again", target.describe()));
+                record(
+                    backend,
+                    "DeliveryResumed",
+                    format!("{} takes records again", target.describe()),
+                );
             }
         }
         if failure.is_some() {
@@ -114,7 +118,9 @@ impl Job for AuditDelivery {
         } else if !setting.enabled && unix_ms() > setting.since_ms + OVERLAP_MS {
             return ControlFlow::Break(());
         }
-        let doubled = progress.retry_after.map_or(POLL_EVERY, |last| RETRY_AFTER_MAX.min(2 * last));
+        let doubled = progress
+            .retry_after
+            .map_or(POLL_EVERY, |last| RETRY_AFTER_MAX.min(2 * last));
         progress.retry_after = failure.map(|_| doubled);
         sleep(progress.retry_after.unwrap_or(POLL_EVERY)).await;
         ControlFlow::Continue(())
@@ -192,9 +198,15 @@ impl AuditExpiry {
         deletions.try_for_each_concurrent(BATCHES_AT_ONCE, delete).await?;
         let queue_end = queue_position(QUEUE, progress.before_ms);
         progress.undelivered += if progress.is_in_queue { count } else { 0 };
-        match page.next.clone().filter(|next| !progress.is_in_queue || *next < queue_end) {
+        match page
+            .next
+            .clone()
+            .filter(|next| !progress.is_in_queue || *next < queue_end)
+        {
             Some(next) => progress.after = next,
-            None if progress.is_in_queue => (progress.is_in_queue, progress.after) = (false, BatchName::position(before_us)),
+            None if progress.is_in_queue => {
+                (progress.is_in_queue, progress.after) = (false, BatchName::position(before_us))
+            }
             None => return Ok(ControlFlow::Break(())),
         }
         Ok(ControlFlow::Continue(()))

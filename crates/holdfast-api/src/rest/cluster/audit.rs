@@ -35,7 +35,11 @@ async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
     }
     let was_enabled = setting.keep_days > 0;
     options.reads = Some(setting.reads || !was_enabled);
-    options.keep_days = Some(if was_enabled { setting.keep_days } else { KEEP_DAYS_DEFAULT });
+    options.keep_days = Some(if was_enabled {
+        setting.keep_days
+    } else {
+        KEEP_DAYS_DEFAULT
+    });
     let (_, health) = app.watch.state().current_health().await;
     let findings = health.findings.iter();
     let ours = findings.filter(|finding| matches!(finding.kind, FindingKind::AuditFailing | FindingKind::AuditDropped));
@@ -82,10 +86,16 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
             return Err(Problem::bad_request(message, "name one target"));
         }
     };
-    let (reads, keep_days) = (options.reads.unwrap_or(true), options.keep_days.unwrap_or(KEEP_DAYS_DEFAULT));
+    let (reads, keep_days) = (
+        options.reads.unwrap_or(true),
+        options.keep_days.unwrap_or(KEEP_DAYS_DEFAULT),
+    );
     caller.source.audit(|record| {
         let to = target.as_ref().map_or("no target".to_owned(), AuditTarget::describe);
-        record.detail = format!("{to}, {keep_days} days, {} reads", if reads { "with" } else { "without" });
+        record.detail = format!(
+            "{to}, {keep_days} days, {} reads",
+            if reads { "with" } else { "without" }
+        );
     });
     answer(&app, target::enable(backend, target, reads, keep_days).await?).await
 }

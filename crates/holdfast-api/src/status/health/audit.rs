@@ -10,7 +10,9 @@ impl ClusterHealth<'_> {
         let cause = |kind| self.raised(kind).first().map(|(_, raised)| raised.detail.clone());
         let failing = cause(FindingKind::AuditFailing)
             .map(|cause| FindingKind::AuditFailing.says(format!("Audit records are waiting: {cause}.")));
-        let dropped = self.total_of(FindingKind::AuditDropped).zip(cause(FindingKind::AuditDropped));
+        let dropped = self
+            .total_of(FindingKind::AuditDropped)
+            .zip(cause(FindingKind::AuditDropped));
         let dropped = dropped.map(|((count, _), cause)| {
             let records = counted(count, "log record was", "log records were");
             FindingKind::AuditDropped.says(format!("{records} dropped lately: {cause}."))

@@ -35,7 +35,11 @@ impl RestClient {
             ("until", &search.until),
             ("limit", &limit),
         ];
-        let query = Vec::from_iter(all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))));
-        self.ask(Call::new(Method::GET, &["audit", "records"]).query(&query)).await
+        let query = Vec::from_iter(
+            all.into_iter()
+                .filter_map(|(name, value)| Some((name, value.as_deref()?))),
+        );
+        self.ask(Call::new(Method::GET, &["audit", "records"]).query(&query))
+            .await
     }
 }

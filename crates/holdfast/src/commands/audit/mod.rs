@@ -118,12 +118,17 @@ fn status_lines(status: &AuditStatus) -> Vec<String> {
         (true, Some(false)) => format!("The audit log is on since {since} UTC. It records changes and refusals."),
         (true, _) => format!("The audit log is on since {since} UTC. It records changes, reads and refusals."),
     }];
-    lines.push(format!("The cluster keeps records for {kept}. `holdfast audit` searches them."));
+    lines.push(format!(
+        "The cluster keeps records for {kept}. `holdfast audit` searches them."
+    ));
     let prefix = options.prefix.as_deref().unwrap_or_default();
     let bucket = options.bucket.as_ref().map(|bucket| format!("hf://{bucket}/{prefix}"));
     if let Some(target) = bucket.or_else(|| options.webhook.as_ref().map(|name| format!("the webhook {name}"))) {
         lines.push(match &status.waiting_since {
-            Some(oldest) => format!("They also go to {target}. Those since {} UTC are waiting.", short_date(oldest)),
+            Some(oldest) => format!(
+                "They also go to {target}. Those since {} UTC are waiting.",
+                short_date(oldest)
+            ),
             None => format!("They also go to {target}. None are waiting."),
         });
     }

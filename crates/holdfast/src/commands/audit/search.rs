@@ -54,7 +54,11 @@ fn place(text: &str) -> Result<HfUri, String> {
 
 pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.operator_client(&args.s3)?;
-    let key = args.uri.as_ref().map(|uri| uri.key.clone()).filter(|key| !key.is_empty());
+    let key = args
+        .uri
+        .as_ref()
+        .map(|uri| uri.key.clone())
+        .filter(|key| !key.is_empty());
     let is_folder = key.as_ref().is_some_and(|key| key.ends_with('/'));
     let mut search = AuditSearch {
         bucket: args.uri.map(|uri| uri.bucket),
@@ -90,7 +94,9 @@ pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
     drop(spinner);
     out.finish()?;
     if search.until.is_some() {
-        note(format!("stopped after {count} records; --all or a higher --limit searches further back"));
+        note(format!(
+            "stopped after {count} records; --all or a higher --limit searches further back"
+        ));
     }
     if has_gaps {
         note("some records of this period were dropped; an operator finds how many with --operation RecordsDropped");
@@ -123,7 +129,11 @@ fn line(record: &AuditRecordJson) -> String {
         record.error.clone(),
     ];
     let remarks = remarks.into_iter().flatten().map(|remark| format!("({remark})"));
-    let what: Vec<String> = target.into_iter().chain(record.subject.clone()).chain(remarks).collect();
+    let what: Vec<String> = target
+        .into_iter()
+        .chain(record.subject.clone())
+        .chain(remarks)
+        .collect();
     let (time, address) = (short_date(&record.time), record.address.as_deref().unwrap_or("-"));
     let (operation, who, what) = (&record.operation, who(record), what.join(" "));
     let line = format!("{time}  {outcome:7}  {operation:16}  {who:28}  {address:15}  {what}");
@@ -135,7 +145,13 @@ fn who(record: &AuditRecordJson) -> String {
         return (record.claimed_key.as_ref()).map_or("anonymous".to_owned(), |key| format!("{key} (unproven)"));
     };
     let roles = record.roles.iter().flatten().map(|role| format!("role {role}"));
-    let names: Vec<String> = record.user.clone().into_iter().chain(roles).chain(record.session.clone()).collect();
+    let names: Vec<String> = record
+        .user
+        .clone()
+        .into_iter()
+        .chain(roles)
+        .chain(record.session.clone())
+        .collect();
     if names.is_empty() {
         return principal.clone();
     }
