@@ -18,6 +18,7 @@ const PAGES = [
   ["users", "/console/users", "Users", "Security"],
   ["roles", "/console/roles", "Roles", "Security"],
   ["secrets", "/console/secrets", "Secrets", "Security"],
+  ["audit", "/console/audit", "Audit log", "Security"],
   ["webhooks", "/console/webhooks", "Webhooks", "Integrations"],
   ["remotes", "/console/remotes", "Remotes", "Integrations"],
   ["imports", "/console/imports", "Imports", "Integrations"],
@@ -66,7 +67,9 @@ export function unmountFrame() {
 export function mark(page, session) {
   const current = OF_PAGE[page] || page;
   const link = ([name, path, title]) => h("a", { href: path, "aria-current": name === current ? "page" : null }, title);
-  const entries = Map.groupBy(PAGES.filter(([name]) => mayOpen(session, name)), ([, , title, group]) => group ?? title);
+  // Others than operators reach the audit log from a bucket or an object.
+  const isListed = ([name]) => (name === "audit" ? session.manages_keys : mayOpen(session, name));
+  const entries = Map.groupBy(PAGES.filter(isListed), ([, , title, group]) => group ?? title);
   put(nav, [...entries].map(([group, pages]) => {
     if (pages.length === 1) return link(pages[0]);
     const isOpen = pages.some(([name]) => name === current);

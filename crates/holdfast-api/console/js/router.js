@@ -24,6 +24,7 @@ const ROUTES = [
   [/^\/console\/users\/?$/, "users", "Users"],
   [/^\/console\/roles\/?$/, "roles", "Roles"],
   [/^\/console\/secrets\/?$/, "secrets", "Secrets"],
+  [/^\/console\/audit\/?$/, "audit", "Audit log"],
   [/^\/console\/webhooks\/?$/, "webhooks", "Webhooks"],
   [/^\/console\/remotes\/?$/, "remotes", "Remotes"],
 ];
@@ -45,6 +46,7 @@ export const pagesOf = (session) => ROUTES.filter(([, page]) => mayOpen(session,
 
 export const paths = {
   access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,
+  audit: (query) => withQuery("/console/audit", query),
   bucket: (name, query = {}) => withQuery(`/console/buckets/${encodeURIComponent(name)}`, query),
   object: (bucket, key) => withQuery(`/console/buckets/${encodeURIComponent(bucket)}/object`, { key }),
   node: (name) => `/console/nodes/${encodeURIComponent(name)}`,

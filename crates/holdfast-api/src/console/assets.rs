@@ -94,6 +94,7 @@ files![
     "js/pages/conflicts.js",
     "js/pages/conflict.js",
     "js/pages/activity.js",
+    "js/pages/audit.js",
     "js/pages/imports.js",
     "js/pages/keys.js",
 ];

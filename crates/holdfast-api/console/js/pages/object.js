@@ -86,7 +86,7 @@ function heading(name, key, ...acts) {
     parts.filter(Boolean).map((part) => {
       path += `${part}/`;
       return [h("a", { href: paths.bucket(name, { prefix: path }) }, part), " / "];
-    }), file), h("div", { class: "row push" }, acts));
+    }), file), h("div", { class: "row push" }, h("a", { class: "button", href: paths.audit({ bucket: name, key }) }, "Audit log"), acts));
 }
 
 function gone(name, key, known) {

@@ -109,7 +109,8 @@ function settingsLinks(bucket, signal) {
   const links = h("div", { class: "row push" });
   const link = (/** @type {string} */ page) => h("a", { class: "button", href: pagePath(bucket, page.toLowerCase()) }, page);
   get(restPath(bucket, "policy"), {}, signal).then(
-    (policy) => put(links, policy.public && h("span", { class: "tag watch" }, "public"), ["Access", "Rules", "Versioning", "Web"].map(link)),
+    (policy) => put(links, policy.public && h("span", { class: "tag watch" }, "public"), ["Access", "Rules", "Versioning", "Web"].map(link),
+      h("a", { class: "button", href: paths.audit({ bucket }) }, "Audit log")),
     (problem) => put(links, ![403, 404].includes(problem.status) && link("Access")));
   return links;
 }
