@@ -161,6 +161,19 @@ groups:
         annotations:
           summary: "a bucket refuses writes, because too many of its events wait for a webhook"
           do: "`holdfast webhook list` names both, and `holdfast webhook test NAME` says why the receiver fails"
+      - alert: HoldfastAuditFailing
+        expr: max by (job) (holdfast_health_finding{kind="audit_failing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "audit records cannot be stored, or their bucket or webhook does not take them"
+          do: "`holdfast audit status` has the cause"
+      - alert: HoldfastAuditDropped
+        expr: sum by (job) (increase(holdfast_audit_dropped_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "records are missing in the audit log, or in the access log of a bucket"
+          do: "`holdfast audit status` names the client or the bucket"
       - alert: HoldfastReplicationBehind
         expr: max by (job) (holdfast_health_finding{kind="replication_behind"}) == 1
         for: 15m

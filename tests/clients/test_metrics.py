@@ -38,6 +38,8 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastCertificateExpired": (found("certificate_expired"), 20),
     "HoldfastEventsWaiting": ({"holdfast_event_failures_total": "0+4"}, 20),
     "HoldfastEventQueueFull": (found("event_queue_full"), 20),
+    "HoldfastAuditFailing": (found("audit_failing"), 20),
+    "HoldfastAuditDropped": ({"holdfast_audit_dropped_total": "0+1"}, 20),
     "HoldfastReplicationBehind": (found("replication_behind"), 20),
     "HoldfastImportStalled": (found("import_stalled"), 20),
     "HoldfastBackupOld": (found("backup_old"), 20),
