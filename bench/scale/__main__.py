@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from scale import cpu, registry
+from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
 from scale.disk_use import disk_use
@@ -27,6 +28,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "large-gets": cpu.large_gets,
     "large-puts": cpu.large_puts,
     "small-objects": cpu.small_objects,
+    "audit": audit,
     "many-buckets": registry.many_buckets,
     "bucket-changes": registry.bucket_changes,
     "garbage": garbage,
