@@ -182,6 +182,22 @@ def versioning_is_refused(upgraded: int) -> None:
     assert store_formats() == ["1"] * NODES
 
 
+def audit_is_refused(upgraded: int) -> None:
+    logging = f"<BucketLoggingStatus><LoggingEnabled><TargetBucket>{BUCKET}</TargetBucket><TargetPrefix/></LoggingEnabled></BucketLoggingStatus>"
+    for url, api in zip(URLS[:upgraded], APIS):
+        Client(url, BUCKET).ask("PUT", "logging", body=logging.encode(), key="").expect("503")
+        status, _, body = api.ask("PUT", "/v1/audit")
+        assert status == 503 and b"needs_upgrade" in body, (status, body)
+
+
+def load_leaves_out_old_nodes(upgraded: int) -> None:
+    """An old node would list the bucket of the history, so none may be stored."""
+    for api in APIS[:upgraded]:
+        until(lambda api=api: sorted(api.json("GET", "/v1/top")["missing"]) == [f"node-{node}" for node in range(upgraded, NODES)])
+        assert api.json("GET", "/v1/overview")["objects"] > 0
+    assert b"_usage" not in APIS[NODES - 1].ask("GET", "/v1/buckets")[2]
+
+
 def restart_with(binary: str, node: int) -> None:
     new, nodes.BINARY = nodes.BINARY, binary
     try:
@@ -281,6 +297,9 @@ def check_stage(upgraded: int) -> None:
     if upgraded < NODES:
         with check(f"{stage}: versioning and object lock are refused with the reason"):
             versioning_is_refused(upgraded)
+        with check(f"{stage}: the audit log is refused, and top names the nodes that it lacks"):
+            audit_is_refused(upgraded)
+            load_leaves_out_old_nodes(upgraded)
         if not HAD_ROUNDS:
             with check(f"{stage}: conditions, strict buckets and policies are refused with the reason"):
                 conditions_are_refused(upgraded)

@@ -46,6 +46,7 @@ pub fn console(arguments: &[String]) -> Outcome {
         "--only=version_pages",
         "--only=imports_page",
         "--only=overview_page",
+        "--only=audit_page",
         "--only=forms",
         "--capture=no",
     ];

@@ -95,6 +95,8 @@ impl<'a> KeyOwner<'a> {
     /// Deletes a key of the user. `None`: the user has no such key.
     pub async fn delete(&self, id: &str) -> RequestResult<Option<AccessKey>> {
         self.require_permitted().await?;
+        // Until all members are upgraded, the operator has no way to forbid this.
+        require_versions_level(self.backend)?;
         if id == self.key_id {
             let message = "a user cannot delete the key with which it asks, because that could lock it out";
             return Err(conflict("key_in_use", message.to_owned(), "ask with another key"));
