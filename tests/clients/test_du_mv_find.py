@@ -45,6 +45,7 @@ def test_du_find_and_mv_agree_on_what_a_folder_is(site):
     assert found("--contains", "über/beach") == found("--name", "*.jpg", "--name", "*.png") == ["2026/Über/Beach\n.JPG"]
     assert found("hf://photos/2026", "--larger", "1", "--smaller", "8", "--newer", "1h") == ["2026/Über/Beach\n.JPG"]
     assert found("--older", "1h") == []
+    assert found("--contains", "u\u0308ber") == ["2026/Über/Beach\n.JPG"]
     assert found("hf://photos", "--limit", "2") == ["2026", "2026-drafts/a"]
     assert site.holdfast("find", "-c", "beach").stdout == "hf://photos/2026/Über/Beach\\x0a.JPG\n"
     for command in (["du"], ["find"], ["mv", "-r"]):
@@ -82,6 +83,7 @@ def test_mv_keeps_what_is_stored_with_an_object_and_completes_an_interrupted_mov
     s3, body = site.s3(), random.Random(1).randbytes(20 * MIB)
     fill(s3, "files", {})
     about = {"ContentType": "text/html", "CacheControl": "no-store", "Metadata": {"camera": "x"}, "ServerSideEncryption": "AES256"}
+    about["WebsiteRedirectLocation"] = "/elsewhere"
     s3.put_object(Bucket="files", Key="page", Body=b"<p>", Tagging="a=b", **about)
     site.holdfast("mv", "hf://files/page", "hf://files/moved")
     head = s3.head_object(Bucket="files", Key="moved")
@@ -93,6 +95,51 @@ def test_mv_keeps_what_is_stored_with_an_object_and_completes_an_interrupted_mov
     site.holdfast("cp", "hf://files/parts", "hf://files/copied")
     site.holdfast("mv", "hf://files/parts", "hf://files/copied")
     assert contents(s3, "files") == {"copied": body, "moved": b"<p>"}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("flags", [[], ["--overwrite"]])
+def test_two_opposite_moves_lose_nothing(site, flags):
+    """Each move took the other's source for its own finished copy, and deleted its source. So both objects were gone."""
+    s3, names = site.s3(), {str(number) for number in range(60)}
+    fill(s3, "files", {f"{folder}/{name}": b"same" for name in names for folder in "ab"})
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda pair: site.holdfast("mv", "-r", *flags, *(f"hf://files/{one}" for one in pair), check=False), ["ab", "ba"]))
+    assert {key[2:] for key in keys(s3, "files")} == names
+
+
+@pytest.mark.soak
+def test_mv_merges_no_two_objects(site):
+    """`p` and `p/p` both became `p`, and an encrypted object was deleted because its target had the same bytes in plain."""
+    s3, before = site.s3(), {"p": b"outer", "p/p": b"inner", "plain": b"same"}
+    fill(s3, "files", before)
+    fill(s3, "other", {})
+    done = site.holdfast("mv", "-r", "--overwrite", "hf://files/p", "hf://other", check=False)
+    assert done.returncode == 2 and "would become hf://other/p" in done.stderr
+    s3.put_object(Bucket="files", Key="secret", Body=b"same", ServerSideEncryption="AES256")
+    assert "exists, and differs" in site.holdfast("mv", "hf://files/secret", "hf://files/plain", check=False).stderr
+    assert contents(s3, "files") == before | {"secret": b"same"}
+    site.holdfast("mv", "hf://files/plain", "hf://files/secret")
+    assert s3.head_object(Bucket="files", Key="secret")["ServerSideEncryption"] == "AES256"
+
+
+@pytest.mark.soak
+def test_a_limited_key_goes_on_after_a_refusal(site):
+    s3 = site.s3()
+    fill(s3, "closed", {"x": b"x"})
+    fill(s3, "files", dict.fromkeys(["a/kept", "a/secret", "a/z", *(f"kept/{number}" for number in range(200))], b"x"))
+    rules = [("Allow", "ListAllMyBuckets", "*"), ("Allow", "*", "files*"), ("Deny", "GetObject", "*/secret"), ("Deny", "DeleteObject", "*/kept*")]
+    statements = [{"Effect": effect, "Action": f"s3:{action}", "Resource": f"arn:aws:s3:::{place}"} for effect, action, place in rules]
+    key = site.rest("POST", "/v1/keys", {"policy": json.dumps({"Statement": statements})})
+    limited = {"AWS_ACCESS_KEY_ID": key["access_key_id"], "AWS_SECRET_ACCESS_KEY": key["secret_access_key"], "check": False}
+    found = site.holdfast("find", "--name", "z", **limited)
+    assert found.stdout == "hf://files/a/z\n" and "left out: hf://closed" in found.stderr
+
+    done = site.holdfast("mv", "-r", "--parallel", "1", "hf://files/a", "hf://files/b", **limited)
+    assert done.returncode == 6 and "hf://files/a/kept was copied to hf://files/b/kept, but not deleted" in done.stderr
+    assert keys(s3, "files")[:4] == ["a/kept", "a/secret", "b/kept", "b/z"]
+    done = site.holdfast("mv", "-r", "--parallel", "1", "hf://files/kept", "hf://files/c", **limited)
+    assert done.returncode == 5 and "100 objects may have a copy" in done.stderr
 
 
 @pytest.mark.soak

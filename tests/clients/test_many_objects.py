@@ -175,6 +175,17 @@ def test_a_write_during_a_move_is_never_lost(s3, rest):
 
 
 @pytest.mark.soak
+def test_two_opposite_moves_that_replace_lose_nothing(s3, rest):
+    """Within the second in which equal objects were written, neither deletion noticed the copy of the other move."""
+    with ThreadPoolExecutor(2) as pool:
+        for number in range(5):
+            a, b = f"{number}a", f"{number}b"
+            put(s3, {a: b"same", b: b"same"})
+            list(pool.map(lambda pair: rest.move(pair, replace=True), [{a: b}, {b: a}]))
+            assert stored(s3).keys() & {a, b}
+
+
+@pytest.mark.soak
 def test_a_zip_that_is_cut_off_is_no_zip(s3, rest):
     """The key is disabled while the client does not read. Each object is a zip, whose end must not pass for the archive's."""
     inner = io.BytesIO()

@@ -178,10 +178,19 @@ impl S3Client {
         })
     }
 
-    /// Sends these headers, such as `if-match`, with each request that replaces or deletes an object.
+    /// A client on the same connections that sends these headers, such as `if-match`, with each request that replaces
+    /// or deletes an object.
     #[must_use]
-    pub fn with_conditions(self, conditions: Vec<(&'static str, String)>) -> Self {
-        Self { conditions, ..self }
+    pub fn with_conditions(&self, conditions: Vec<(&'static str, String)>) -> Self {
+        Self {
+            http: self.http.clone(),
+            http_without_timeout: self.http_without_timeout.clone(),
+            endpoints: self.endpoints.clone(),
+            current: AtomicUsize::new(self.current.load(Ordering::Relaxed)),
+            credentials: self.credentials.clone(),
+            conditions,
+            remote: self.remote.clone(),
+        }
     }
 
     /// Sends a request. It retries on the next endpoint after a connection error or a retryable status.

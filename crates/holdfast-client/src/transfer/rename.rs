@@ -1,14 +1,18 @@
 //! Moves an object within a cluster. S3 has no rename, so the cluster copies the object, and the source is then deleted.
 //!
-//! **Invariant**: the source is deleted only while it has the ETag that was copied. So a write during the move is kept.
+//! **Invariant**: the source is deleted only after this move has written the target, and only while it has the ETag and
+//! the date that were copied. So a write during the move is kept, and of two opposite moves only one deletes its source.
 //!
 //! **Weak**: the two steps are not atomic. An interrupted move leaves both objects, and a second attempt completes it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::limits::BODY_BYTES_MAX;
 use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
+use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
 use reqwest::Response;
 
 use crate::checksum::CRC_HEADER;
@@ -31,9 +35,8 @@ const CONDITION_FAILED: &str = "PreconditionFailed";
 /// Moves objects, with their metadata, tags and encryption.
 #[derive(Clone)]
 pub struct ObjectMover {
-    source: Arc<S3Client>,
-    /// Its writes are conditional, unless targets may be replaced.
-    target: TransferClient,
+    s3: Arc<S3Client>,
+    may_replace: bool,
 }
 
 /// How a move has ended.
@@ -50,12 +53,8 @@ pub enum MoveOutcome {
 
 impl ObjectMover {
     pub fn new(endpoints: &Endpoints, credentials: Credentials, may_replace: bool) -> Result<Self, Error> {
-        let conditions = (!may_replace).then(|| ("if-none-match", "*".to_owned()));
-        let target = S3Client::new(endpoints, credentials.clone())?.with_conditions(Vec::from_iter(conditions));
-        Ok(Self {
-            source: Arc::new(S3Client::new(endpoints, credentials)?),
-            target: TransferClient::new(Arc::new(target), 1),
-        })
+        let s3 = Arc::new(S3Client::new(endpoints, credentials)?);
+        Ok(Self { s3, may_replace })
     }
 
     pub async fn move_object(&self, from: &HfUri, to: &HfUri, progress: &Progress) -> Result<MoveOutcome, Error> {
@@ -65,25 +64,44 @@ impl ObjectMover {
                 "name another target",
             ));
         }
-        let source = self.source.send(head(from)?).await?;
-        let ObjectHead { size, etag } = ObjectHead::of(&source);
-        let copied = if size <= BODY_BYTES_MAX {
-            self.copy_whole(from, &source, to, progress).await
+        let source = self.s3.send(head(from)?).await?;
+        let copy = |condition: Option<_>, headers| ObjectCopy {
+            from,
+            source: &source,
+            to,
+            target: TransferClient::new(Arc::new(self.s3.with_conditions(Vec::from_iter(condition))), 1),
+            headers,
+        };
+        let headers = uncopied_headers(&source);
+        let copied = if self.may_replace {
+            copy(None, headers).replace(progress).await
         } else {
-            self.copy_parts(from, &source, to, progress).await
+            let free = ("if-none-match", "*".to_owned());
+            copy(Some(free), headers).write(progress).await
         };
         match copied {
-            Err(error) if error.has_code(CONDITION_FAILED) => match self.is_copy(from, &source, to).await {
-                Ok(true) => {}
+            Err(error) if error.has_code(CONDITION_FAILED) => match self.earlier_copy(from, &source, to).await {
+                // It must be written again: it may be the source of an opposite move, which is about to delete it.
+                Ok(Some(target)) => {
+                    let unchanged = ("if-match", ObjectHead::of(&target).etag);
+                    match copy(Some(unchanged), uncopied_headers(&target)).replace(progress).await {
+                        Err(error) if error.has_code(CONDITION_FAILED) => return Ok(MoveOutcome::TargetExists),
+                        copied => copied?,
+                    }
+                }
                 // Without a target, the condition that has failed is the one on the source.
                 Err(error) if error.kind == ErrorKind::NotFound => return Ok(MoveOutcome::SourceChanged),
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
-                Ok(false) | Err(_) => return Ok(MoveOutcome::TargetExists),
+                Ok(None) | Err(_) => return Ok(MoveOutcome::TargetExists),
             },
             copied => copied?,
         }
-        let deletion = S3Request::version(Method::Delete, from)?.header("if-match", etag);
-        match self.source.send(deletion).await {
+        let ObjectHead { size, etag } = ObjectHead::of(&source);
+        let modified = header(&source, "last-modified").unwrap_or_default();
+        let deletion = S3Request::version(Method::Delete, from)?
+            .header("if-match", etag)
+            .header("x-amz-if-match-last-modified-time", modified);
+        match self.s3.send(deletion).await {
             Err(error) if error.has_code(CONDITION_FAILED) => Ok(MoveOutcome::SourceChanged),
             Err(error) if error.kind != ErrorKind::NotFound => {
                 Err(error.changes(Changes::Partial(format!("{from} was copied to {to}, but not deleted"))))
@@ -92,9 +110,61 @@ impl ObjectMover {
         }
     }
 
-    async fn copy_whole(&self, from: &HfUri, source: &Response, to: &HfUri, progress: &Progress) -> Result<(), Error> {
+    /// The target's head, if it has the source's bytes, metadata, tags and encryption, as after an interrupted move.
+    async fn earlier_copy(&self, from: &HfUri, source: &Response, to: &HfUri) -> Result<Option<Response>, Error> {
+        let target = self.s3.send(head(to)?).await?;
+        let (ours, theirs) = (ObjectHead::of(source), ObjectHead::of(&target));
+        // The copy of a multipart object has another ETag, but the same checksum.
+        let has_same_crc = whole_crc(source).is_some() && whole_crc(source) == whole_crc(&target);
+        // The copy of a plain object has the default encryption of its bucket.
+        let is_encrypted_alike = header(source, SSE_HEADER).is_none() || encryption(source) == encryption(&target);
+        if ours.size != theirs.size
+            || (ours.etag != theirs.etag && !has_same_crc)
+            || !is_encrypted_alike
+            || header(source, WEBSITE_REDIRECT) != header(&target, WEBSITE_REDIRECT)
+        {
+            return Ok(None);
+        }
+        let mut ours = kept_headers(&self.s3, from, source).await?;
+        let mut theirs = kept_headers(&self.s3, to, &target).await?;
+        ours.sort();
+        theirs.sort();
+        Ok((ours == theirs).then_some(target))
+    }
+}
+
+/// One attempt to write the target of a move.
+struct ObjectCopy<'a> {
+    from: &'a HfUri,
+    source: &'a Response,
+    to: &'a HfUri,
+    /// It sends the condition on the target.
+    target: TransferClient,
+    headers: Vec<(String, String)>,
+}
+
+impl ObjectCopy<'_> {
+    /// Dates have whole seconds. An opposite move notices this write only if it falls into a later one than the source.
+    async fn replace(self, progress: &Progress) -> Result<(), Error> {
+        let second = |name| header(self.source, name).and_then(parse_http_date);
+        if second("date") <= second("last-modified") {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        self.write(progress).await
+    }
+
+    async fn write(self, progress: &Progress) -> Result<(), Error> {
+        if ObjectHead::of(self.source).size <= BODY_BYTES_MAX {
+            self.copy_whole(progress).await
+        } else {
+            self.copy_parts(progress).await
+        }
+    }
+
+    async fn copy_whole(&self, progress: &Progress) -> Result<(), Error> {
+        let Self { from, source, to, .. } = *self;
         let call = copy_request(from, source, to)?;
-        let answer = self.target.s3.send_with(call, &encryption_headers(source)).await?;
+        let answer = self.target.s3.send_with(call, &self.headers).await?;
         check_document(
             &body_text(answer, "the copy").await?,
             &format!("{from} cannot be copied"),
@@ -103,10 +173,11 @@ impl ObjectMover {
         Ok(())
     }
 
-    async fn copy_parts(&self, from: &HfUri, source: &Response, to: &HfUri, progress: &Progress) -> Result<(), Error> {
+    async fn copy_parts(&self, progress: &Progress) -> Result<(), Error> {
+        let Self { from, source, to, .. } = *self;
         let size = ObjectHead::of(source).size;
-        let mut headers = kept_headers(&self.source, from, source).await?;
-        headers.extend(encryption_headers(source));
+        let mut headers = kept_headers(&self.target.s3, from, source).await?;
+        headers.extend_from_slice(&self.headers);
         let uploader = self.target.uploader(progress);
         let id = &uploader.begin_with(to, &headers, Some(size)).await?;
         let length = part_bytes(0, Some(size)).max(COPIED_PART_BYTES_MIN);
@@ -132,23 +203,6 @@ impl ObjectMover {
         }
         completed.map(drop)
     }
-
-    /// Whether the target has the source's bytes, metadata and tags already, as after an interrupted move.
-    async fn is_copy(&self, from: &HfUri, source: &Response, to: &HfUri) -> Result<bool, Error> {
-        // The cluster refuses this request if the target's data are lost.
-        let target = self.source.send(head(to)?.header("x-holdfast-check", "data")).await?;
-        let (ours, theirs) = (ObjectHead::of(source), ObjectHead::of(&target));
-        // The copy of a multipart object has another ETag, but the same checksum.
-        let has_same_crc = whole_crc(source).is_some() && whole_crc(source) == whole_crc(&target);
-        if ours.size != theirs.size || (ours.etag != theirs.etag && !has_same_crc) {
-            return Ok(false);
-        }
-        let mut ours = kept_headers(&self.source, from, source).await?;
-        let mut theirs = kept_headers(&self.source, to, &target).await?;
-        ours.sort();
-        theirs.sort();
-        Ok(ours == theirs)
-    }
 }
 
 fn head(uri: &HfUri) -> Result<S3Request<'_>, Error> {
@@ -166,8 +220,14 @@ fn whole_crc(head: &Response) -> Option<&str> {
     header(head, CRC_HEADER)
 }
 
-/// A copy would otherwise take the default of its bucket, which may be no encryption.
-fn encryption_headers(source: &Response) -> Vec<(String, String)> {
+/// The kind of encryption, and the name of its key, which an answer may give as an ARN.
+fn encryption(head: &Response) -> [Option<&str>; 2] {
+    [SSE_HEADER, KMS_KEY_HEADER].map(|name| header(head, name)?.rsplit('/').next())
+}
+
+/// S3 copies neither the encryption nor the website redirect, unless the request states them.
+fn uncopied_headers(source: &Response) -> Vec<(String, String)> {
     let given = |name: &str| Some((name.to_owned(), header(source, name)?.to_owned()));
-    [SSE_HEADER, KMS_KEY_HEADER].into_iter().filter_map(given).collect()
+    let names = [SSE_HEADER, KMS_KEY_HEADER, WEBSITE_REDIRECT];
+    names.into_iter().filter_map(given).collect()
 }

@@ -6,9 +6,12 @@
 //! **Weak**: a move is not atomic, so a failure can leave both objects. If the client disconnects while an object of
 //! several parts is copied, the copy's upload stays open.
 
+use std::time::Duration;
+
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::wire::request::{WantedBodies, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::write_conditions::{EtagList, WriteConditions};
@@ -74,6 +77,11 @@ impl Backend {
         // This read only saves a useless copy. A move has no request id, so it is never the retry of rule C8.
         if !wanted.replaces && target.has_value().await? {
             return Err(MoveError::TargetExists);
+        }
+        // An opposite move may be about to delete the target. Its condition has whole seconds, so it notices our write
+        // only if that falls into a later second than the source.
+        if wanted.replaces && unchanged.modified_s >= Some(unix_ms() / 1000) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         self.fairness.costly.pace_write(caller.tenant()).await;
         let options = target.conditional_options(caller, "CopyObject", free.clone());

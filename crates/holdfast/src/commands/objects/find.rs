@@ -6,6 +6,7 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::s3::ObjectEntry;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::byte_size::show_bytes;
 use crate::commands::arguments;
@@ -64,7 +65,7 @@ pub struct SearchCriteria {
 
 impl SearchCriteria {
     fn are_met_by(&self, object: &ObjectEntry) -> bool {
-        let key = object.key.to_lowercase();
+        let key = folded(&object.key);
         let name = key.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let written_ms = || parse_iso_date_ms(&object.modified).unwrap_or_default();
         self.contains.as_ref().is_none_or(|text| key.contains(text))
@@ -76,11 +77,16 @@ impl SearchCriteria {
     }
 }
 
+/// macOS stores an accent as a character of its own, and keyboards do not. A sigma has another form at the end of a word.
+fn folded(text: &str) -> String {
+    text.nfc().collect::<String>().to_lowercase().replace('ς', "σ")
+}
+
 fn lower_case(text: &str) -> Result<String, &'static str> {
     if text.is_empty() {
         return Err("the text is empty, so every object would match");
     }
-    Ok(text.to_lowercase())
+    Ok(folded(text))
 }
 
 fn name_pattern(text: &str) -> Result<String, &'static str> {

@@ -7,6 +7,7 @@ use holdfast_client::{ErrorKind, HfUri};
 
 use crate::commands::objects::file_tree::as_folder;
 use crate::failure::Failure;
+use crate::terminal::print::note;
 
 pub struct ObjectWalk<'a> {
     s3: &'a S3Client,
@@ -56,11 +57,25 @@ pub async fn object_at(s3: &S3Client, uri: &HfUri) -> Result<Option<ObjectEntry>
     Ok(first.filter(|entry| entry.key == uri.key))
 }
 
-/// The given place, or else every bucket that the caller sees.
+/// The given place, or else every bucket that the caller may list. A note names each of the others.
 pub async fn given_or_all_buckets(s3: &S3Client, given: Option<HfUri>) -> Result<Vec<HfUri>, Failure> {
     if let Some(uri) = given {
         return Ok(vec![uri]);
     }
-    let buckets = s3.list_buckets().await?.into_iter();
-    Ok(buckets.map(|bucket| HfUri::new(bucket.name, "")).collect())
+    let (mut listable, mut refusal) = (Vec::new(), None);
+    for bucket in s3.list_buckets().await? {
+        let uri = HfUri::new(bucket.name, "");
+        match s3.list_objects(&uri, "", None).await {
+            Err(error) if error.kind == ErrorKind::Denied => {
+                note(format_args!("left out: {uri}, which this key may not list"));
+                refusal = Some(error);
+            }
+            // The walk reports any other failure.
+            _ => listable.push(uri),
+        }
+    }
+    match refusal {
+        Some(error) if listable.is_empty() => Err(error.into()),
+        _ => Ok(listable),
+    }
 }

@@ -14,13 +14,16 @@ use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;
 use crate::commands::objects::copy::with_source_name;
 use crate::commands::objects::file_tree::{as_folder, join_key};
-use crate::commands::objects::object_walk::ObjectWalk;
+use crate::commands::objects::object_walk::{ObjectWalk, object_at};
 use crate::commands::objects::transfers;
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::wording::amount;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, escape_control, note};
 use crate::terminal::progress::{Spinner, TransferBar};
+
+/// A key that may not delete leaves a copy of each object. So the command ends after this many refusals without a move.
+const REFUSALS_MAX: u64 = 100;
 
 /// Move or rename objects and folders within the cluster
 ///
@@ -67,6 +70,9 @@ struct MoveRun<'a> {
     moved: u64,
     bytes: u64,
     left: u64,
+    /// Of those that are left: how many the key may not move, and how many may have a copy at the target.
+    refused: u64,
+    copied: u64,
 }
 
 /// Runs `mv`.
@@ -85,6 +91,8 @@ pub async fn run(mv: MvArgs, json: bool) -> Result<(), Failure> {
         moved: 0,
         bytes: 0,
         left: 0,
+        refused: 0,
+        copied: 0,
     };
     if mv.recursive {
         let result = run.move_tree(from, to).await;
@@ -130,6 +138,7 @@ impl MoveRun<'_> {
                 "move to another folder or bucket",
             ));
         }
+        self.require_distinct_targets(from, to).await?;
         let spinner = Spinner::new(self.args.quiet || self.out.is_json());
         let (s3, mover, parallel) = (self.args.s3.client()?, self.mover.clone(), self.args.parallel as usize);
         let mut walk = ObjectWalk::new(&s3, from);
@@ -163,6 +172,22 @@ impl MoveRun<'_> {
         self.summarise(from)
     }
 
+    /// The object `p` keeps its name in a target folder, where `p/p` would get the same one.
+    async fn require_distinct_targets(&self, from: &HfUri, to: &HfUri) -> Result<(), Failure> {
+        let inner = from.with_key(join_key(&from.key, from.key.rsplit('/').next().unwrap_or_default()));
+        if to.key != as_folder(&to.key)
+            || object_at(&self.s3, from).await?.is_none()
+            || object_at(&self.s3, &inner).await?.is_none()
+        {
+            return Ok(());
+        }
+        let target = Move::within_tree(from, to, &inner.key)?.to;
+        Err(Failure::usage(
+            format!("both {from} and {inner} would become {target}"),
+            "first move one of them to another name",
+        ))
+    }
+
     async fn drop_marker(&mut self, marker: &HfUri) -> Result<(), Failure> {
         if !self.args.dry_run {
             self.s3.delete_object(marker).await?;
@@ -185,10 +210,19 @@ impl MoveRun<'_> {
             }
             Err(failure) => {
                 self.left += 1;
-                let text = format!("not moved: {}; {}", failure.what, failure.advice);
+                self.refused += u64::from(failure.exit == Exit::Denied);
+                self.copied += u64::from(failure.changes != Changes::None);
+                if self.moved == 0 && self.refused >= REFUSALS_MAX {
+                    return Err(failure);
+                }
+                let why = match &failure.changes {
+                    Changes::Partial(state) => format!("{} ({state})", failure.what),
+                    _ => failure.what,
+                };
+                let text = format!("not moved: {why}; {}", failure.advice);
                 if self.out.is_json() {
                     self.out
-                        .line(text, || json!({ "not_moved": from, "to": to, "why": failure.what }))?;
+                        .line(text, || json!({ "not_moved": from, "to": to, "why": why }))?;
                 } else {
                     note(escape_control(&text));
                 }
@@ -219,12 +253,23 @@ impl MoveRun<'_> {
             format!("{} cannot be moved", amount(self.left, "object")),
             "see the reason of each above, and then run the command again",
         );
-        Err(failure.exit(if self.moved == 0 { Exit::Failed } else { Exit::Partly }))
+        Err(failure.exit(match self.moved {
+            0 if self.refused == self.left => Exit::Denied,
+            0 => Exit::Failed,
+            _ => Exit::Partly,
+        }))
     }
 
     fn with_progress(&self, failure: Failure) -> Failure {
-        if self.moved == 0 || self.args.dry_run {
+        if self.args.dry_run || self.moved + self.copied == 0 {
             return failure;
+        }
+        if self.moved == 0 {
+            let state = format!(
+                "nothing has moved, but {} may have a copy",
+                amount(self.copied, "object")
+            );
+            return failure.changes(Changes::Partial(state));
         }
         let state = format!("moved {}; the same command moves the rest", self.so_far());
         failure.changes(Changes::Partial(state))
@@ -277,6 +322,7 @@ impl Move {
             .changes(Changes::Partial(format!("{to} may hold a copy")))),
             // The object was deleted since the listing.
             Err(error) if error.has_code("NotFound") || error.has_code("NoSuchKey") => Err(error.into()),
+            Err(error) if error.has_code("AccessDenied") => Err(error.into()),
             Err(error) if is_bad_request(&error) => Err(Failure::new(
                 format!("{from} cannot be read, probably because it is encrypted with a customer's key"),
                 "move it with an S3 client that has this key",
