@@ -78,6 +78,7 @@ def test_the_operator_bounds_and_forbids_own_keys(site):
     assert site.result("user", "set", "ada", "--max-keys", "2")["keys_max"] == 2
     second = site.result("key", "create", "laptop", **as_ada)
     assert second["user"] == "ada" and ada("POST", "keys").json()["error"] == "too_many_keys"
+    assert "do: leave out the user" in site.holdfast("key", "create", "--user", "bob", check=False, **as_ada).stderr
     assert ada("PUT", "users/ada/key-limit", {"keys_max": 9}).status_code == 403
 
     site.holdfast("user", "set", "ada", "--max-keys", "0")

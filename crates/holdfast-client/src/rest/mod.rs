@@ -206,6 +206,10 @@ impl RestClient {
         }
         let failure = error_of(status.as_u16(), &problem, &call.path.join("/"), !call.is_repeatable);
         let has_key = matches!(self.authentication, Authentication::AccessKey(_));
+        // The key is valid, so the node's advice is better than a hint at its secret.
+        if has_key && failure.has_code("denied") && call.path.first() == Some(&"keys") {
+            return Err(failure.with_advice(problem.what_to_do));
+        }
         let is_explained = failure.has_code("locked") || policy_advice(&failure.message).is_some();
         if has_key && failure.kind == ErrorKind::Denied && !is_explained {
             return Err(failure.with_advice(
