@@ -5,6 +5,7 @@ Every state that is inspected is checked at two sizes and in both themes. The ev
 
 import colorsys
 import http.client
+import json
 import re
 import struct
 import time
@@ -195,6 +196,59 @@ def test_names_with_markup_dots_and_control_characters_mean_themselves(s3, page)
     assert contents(s3) == {"up.txt": "up.txt"}
 
 
+def test_a_move_goes_to_the_folder_that_was_picked_or_meant(s3, page):  # noqa: F811
+    fill(s3, "1", "2", "3", "/rooted/x", "two\nlines/x", "a/x", "a/a/x", "a/a/a/x")
+    visit(page)
+    for key, folders in (("1", ["two␊lines/"]), ("2", ["/", "rooted/"])):
+        choose(page, key)
+        for button in ("Move", *folders, "Move here"):
+            press(page, button)
+        says(page, "1 object is moved.")
+        expect(page.get_by_label(f"Choose {key}", exact=True)).to_have_count(0)
+    choose(page, "3")
+    press(page, "Move")
+    submit(page, "To folder", " pasted/ ")
+    says(page, "1 object is moved.")
+
+    # Each of these names is taken only until its object has moved, too.
+    visit(page, prefix="a/")
+    page.get_by_label("Choose all objects of this page").check()
+    press(page, "Move")
+    submit(page, "To folder", "")
+    says(page, "3 objects are moved.")
+    moved = {"two\nlines/1": "1", "/rooted/2": "2", "pasted/3": "3", "x": "a/x", "a/x": "a/a/x", "a/a/x": "a/a/a/x"}
+    assert contents(s3) == moved | {key: key for key in ("/rooted/x", "two\nlines/x")}
+
+
+def test_keep_both_replaces_neither_an_unreadable_object_nor_a_running_upload(cluster, s3, page):  # noqa: F811
+    """A key that may list and write, but not read, took every numbered name for free."""
+    def drop(name, body):
+        page.locator("input[type=file]").first.set_input_files({"name": name, "mimeType": "text/plain", "buffer": body})
+
+    fill(s3, "a.txt", "a (2).txt")
+    policy = {"Statement": {"Effect": "Allow", "Action": ["s3:ListBucket", "s3:PutObject"], "Resource": f"arn:aws:s3:::{BUCKET}*"}}
+    key = rest(cluster, "POST", "keys", {"policy": json.dumps(policy)})
+    press(page, "Sign out")
+    page.get_by_label("Access key ID").fill(key["access_key_id"])
+    submit(page, "Secret access key", key["secret_access_key"])
+    page.get_by_role("button", name="Sign out").wait_for()
+    visit(page)
+    shows(page, "a (2).txt", "a.txt")
+    drop("a.txt", b"new")
+    press(page, "Keep both")
+    page.get_by_text("1 of 1 uploaded").wait_for()
+
+    held = []
+    page.route("**/objects/b.txt", lambda route: held.append(route))
+    with page.expect_request("**/objects/b.txt"):
+        drop("b.txt", b"first")
+    drop("b.txt", b"second")
+    press(page, "Keep both")
+    held[0].continue_()
+    page.get_by_text("3 of 3 uploaded").wait_for()
+    assert contents(s3) == {"a.txt": "a.txt", "a (2).txt": "a (2).txt", "a (3).txt": "new", "b.txt": "first", "b (2).txt": "second"}
+
+
 def test_files_are_sorted_searched_and_shown_as_pictures(s3, page):  # noqa: F811
     folder, pictures = "holiday/2026/", [seascape(number) for number in range(9)]
     sizes = {"budget.xlsx": 48_000, "diary.md": 7_300, "ferry.mp4": 2_400_000, "gulls.mp3": 310_000, "route.json": 900, "scans.zip": 99_000}
@@ -267,8 +321,8 @@ def test_emptying_a_bucket_says_what_stays(s3, page):  # noqa: F811
     confirm(page, "vault")
     says(page, "6 versions are deleted. 1 failed.")
     expect(page.get_by_label("What failed")).to_contain_text(f"{MARKUP}A retention or a legal hold protects this version.")
-    shows(page, MARKUP)
     inspect(page, "files-report")
+    assert s3.list_objects_v2(Bucket="vault")["KeyCount"] == 0
     assert [one["Key"] for one in s3.list_object_versions(Bucket="vault")["Versions"]] == [MARKUP]
 
 

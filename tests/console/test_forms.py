@@ -121,6 +121,20 @@ def test_a_webhook_and_the_rules_of_a_bucket(site, s3, page):
     receiver.stop()
 
 
+def test_an_outdated_page_brings_no_removed_rule_back(s3, page):
+    """The form wrote the rules that the page had loaded, so an expiry that somebody had removed began to delete again."""
+    rule = {"ID": "mistake", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": [rule]})
+    page.goto("/console/buckets/photos/rules")
+    expiry = region(page, "Expiry")
+    fill(expiry, {"Prefix": "logs/", "Delete after days": "30"})
+    s3.delete_bucket_lifecycle(Bucket="photos")
+    press(expiry, "Add the rule")
+    expect(expiry).to_contain_text("has changed since the page was loaded")
+    with pytest.raises(s3.exceptions.ClientError, match="NoSuchLifecycleConfiguration"):
+        s3.get_bucket_lifecycle_configuration(Bucket="photos")
+
+
 def test_an_object_speaks_plainly_and_its_tags_set_its_expiry(s3, page):
     rule = {"Status": "Enabled", "Filter": {"Tag": {"Key": "draft", "Value": "yes"}}, "Expiration": {"Date": "2999-06-15T00:00:00Z"}}
     s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": [rule]})

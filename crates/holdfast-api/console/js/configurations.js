@@ -2,7 +2,7 @@
 
 import { get, send } from "./api.js";
 import { h, put } from "./dom.js";
-import { button, feedback, form, lines, rowButton } from "./form.js";
+import { button, feedback, form, lines, refusal, rowButton } from "./form.js";
 import { problemSheet, say } from "./notice.js";
 import { paths } from "./router.js";
 
@@ -15,7 +15,12 @@ export async function showConfigurations(main, { name, title: page, signal }, se
     const path = `/v1/buckets/${encodeURIComponent(name)}/configurations/${kind}`;
     const sheet = h("section", { class: "sheet stack", "aria-label": title, tabindex: -1 });
     const told = feedback();
+    let drawn;
     const change = (configuration) => async () => {
+      // A form writes all rules. From an outdated page it would drop newer ones, and bring removed ones back.
+      if (JSON.stringify((await get(path)).configuration) !== drawn) {
+        throw refusal("this setting has changed since the page was loaded", "reload the page, and make your change again");
+      }
       draw(await (configuration ? send("PUT", path, { configuration }) : send("DELETE", path)));
       sheet.focus({ preventScroll: true });
       say(`${title}: ${configuration ? "saved" : "removed"}.`);
@@ -30,6 +35,7 @@ export async function showConfigurations(main, { name, title: page, signal }, se
       () => told.run(() => question("Remove the rule", `The rule: ${rule}.`, change(rest))), true);
     const remove = () => told.run(() => question("Remove", removal, change(null)));
     function draw(now) {
+      drawn = JSON.stringify(now.configuration);
       const text = lines("JSON or XML", { rows: 12, required: true, value: now.configuration && JSON.stringify(now.configuration, null, 2) });
       return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && !isReadOnly && button("Remove…", remove, "danger")), told.node,
         now.warnings?.map((text) => h("p", { class: "break" }, h("span", { class: "tag watch" }, "warning"), " ", text)),

@@ -53,8 +53,10 @@ async function exists(bucket, key) {
   } catch (problem) {
     // With 400 the name is not valid, which its upload will say.
     if ([400, 404].includes(problem.status)) return false;
-    if (problem.status === 403) return null;
-    throw problem;
+    if (problem.status !== 403) throw problem;
+    // A key that may not read may still be allowed to list.
+    const listed = get(`/v1/buckets/${encodeURIComponent(bucket)}/objects`, { prefix: key, limit: 1 });
+    return listed.then((page) => page.objects[0]?.key === key, () => null);
   }
 }
 
@@ -82,21 +84,26 @@ async function existing(bucket, prefix, files) {
 async function freePath(bucket, prefix, path, used) {
   for (let number = 2; ; number += 1) {
     const other = numbered(path, number);
-    if (used.has(other) || await exists(bucket, prefix + other)) continue;
+    const isTaken = used.has(other) || await exists(bucket, prefix + other);
+    if (isTaken) continue;
     used.add(other);
-    return other;
+    return { path: other, isUnchecked: isTaken === null };
   }
 }
 
 /** The files to send, after the user has decided about names that exist. */
 async function decided(bucket, prefix, files) {
-  const taken = await existing(bucket, prefix, files);
+  // An upload that has not ended has no object yet, but its name is taken.
+  const unfinished = queue.filter((one) => one.bucket === bucket && one.key.startsWith(prefix) && !["done", "over"].includes(one.state));
+  const coming = new Set(unfinished.map(({ key }) => key.slice(prefix.length)));
+  const stored = new Set(await existing(bucket, prefix, files));
+  const taken = files.filter((one) => stored.has(one) || coming.has(one.path));
   const choice = taken.length && await askAboutTaken(taken.map(({ path }) => path));
   if (!choice || choice === "Replace") return files;
-  const [skipped, used] = [new Set(taken), new Set(files.map(({ path }) => path))];
+  const [skipped, used] = [new Set(taken), new Set([...coming, ...files.map(({ path }) => path)])];
   const chosen = files.filter((one) => !skipped.has(one));
   if (choice === "Skip") return chosen;
-  for (const { path, file } of taken) chosen.push({ path: await freePath(bucket, prefix, path, used), file });
+  for (const { path, file } of taken) chosen.push({ ...await freePath(bucket, prefix, path, used), file });
   return chosen;
 }
 

@@ -50,7 +50,7 @@ class Mover {
       }
     }
     task.total = moves.length;
-    const taken = await this.#pass(moves, false);
+    const taken = await this.#moveToFreeNames(moves);
     // Folders merge without a question: the empty object that stands for the old one is just deleted.
     const isFolder = (/** @type {Move} */ { key }) => key.endsWith("/") && !this.#sizes.get(key);
     for (const objects of batchesOf(taken.filter(isFolder).map(({ key }) => ({ key })), () => 1 / BATCH_OBJECTS)) {
@@ -63,6 +63,19 @@ class Mover {
     if (choice === "Replace") await this.#replace(files, moves);
     else if (choice === "Keep both") await this.#keepBoth(files);
     else task.skipped = files.length;
+  }
+
+  /** A name may be taken by an object that moves itself, so its move is tried again. @param {Move[]} moves */
+  async #moveToFreeNames(moves) {
+    let taken = await this.#pass(moves, false);
+    for (let tried = moves; this.bucket === this.toBucket;) {
+      const staying = new Set(taken.map(({ key }) => key));
+      const freed = new Set(tried.map(({ key }) => key).filter((key) => !staying.has(key)));
+      tried = taken.filter(({ to_key }) => freed.has(to_key));
+      if (!tried.length) break;
+      taken = taken.filter(({ to_key }) => !freed.has(to_key)).concat(await this.#pass(tried, false));
+    }
+    return taken;
   }
 
   /** Returns the moves whose target exists. @param {Move[]} moves @param {boolean} replace */
@@ -136,8 +149,9 @@ export function askToRename(place, entry) {
   const name = ownName(entry).replace(/\/$/, "");
   const input = textInput(name);
   showForm(place, `Rename ${visible(name)}`, "Rename", () => {
-    const target = parentOf(entry.key) + input.value + slash;
-    return nameFault(input.value) || keyFault(target) || start(place, `Renaming ${visible(name)}`, place.bucket, [[entry, target]]);
+    const typed = input.value.trim();
+    const target = parentOf(entry.key) + typed + slash;
+    return nameFault(typed) || keyFault(target) || start(place, `Renaming ${visible(name)}`, place.bucket, [[entry, target]]);
   }, field("New name", input), versionNote(place));
   const dot = input.value.lastIndexOf(".");
   input.setSelectionRange(0, dot > 0 && !entry.isFolder ? dot : input.value.length);
@@ -149,19 +163,23 @@ export function askToRename(place, entry) {
  */
 export function askToMove(place, entries, isWholeFolder) {
   const buckets = select([place.bucket]);
-  const input = textInput(place.folder);
+  // A folder that exists is taken as it is, also with line breaks, which an input cannot hold.
+  let picked = place.folder;
+  const input = textInput(visible(picked));
+  const isPicked = () => input.value === visible(picked);
   input.placeholder = "The top of the bucket";
   const subfolders = h("div", { class: "row subfolders", role: "group", "aria-label": "Folders there" });
   let browsing = new AbortController();
   const open = (/** @type {string} */ folder) => {
-    input.value = folder;
+    picked = folder;
+    input.value = visible(folder);
     input.focus();
     browse();
   };
   async function browse() {
     browsing.abort();
     browsing = new AbortController();
-    const [{ signal }, prefix] = [browsing, input.value];
+    const [{ signal }, prefix] = [browsing, isPicked() ? picked : input.value];
     // A key that may not list can still type the folder.
     const page = await readPage(buckets.value, { prefix, delimiter: "/" }, signal).catch(() => null);
     if (signal.aborted) return;
@@ -177,8 +195,8 @@ export function askToMove(place, entries, isWholeFolder) {
     buckets.append(...all.buckets.filter(({ name }) => name !== place.bucket).map(({ name }) => h("option", {}, name)))).catch(() => {});
   const what = isWholeFolder ? `everything in ${visible(place.folder) || place.bucket}` : someOf(entries.map(ownName));
   showForm(place, `Move ${what}`, "Move here", () => {
-    const folder = input.value.replace(/^\/+/, "").replace(/[^/]$/, "$&/");
-    if (/(^|\/)\.\.?\//.test(folder)) return "Type the whole path from the top of the bucket, without “.” or “..”.";
+    const folder = isPicked() ? picked : input.value.trim().replace(/^\/+/, "").replace(/[^/]$/, "$&/");
+    if (!isPicked() && /(^|\/)\.\.?\//.test(folder)) return "Type the whole path from the top of the bucket, without “.” or “..”.";
     return start(place, `Moving to ${buckets.value}/${visible(folder)}`, buckets.value,
       entries.map((entry) => [entry, isWholeFolder ? folder : folder + ownName(entry)]));
   }, h("div", { class: "row" }, field("To bucket", buckets), field("To folder", input)), subfolders, versionNote(place));

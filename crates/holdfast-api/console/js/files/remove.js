@@ -73,13 +73,17 @@ async function destroyVersions(task, bucket) {
     await deleteAll(task, bucket, page.versions.map(({ key, version_id }) => ({ key, version_id })));
     position = page.next === null ? null : { after: page.next, after_version: page.next_version };
   }
+  if (!task.failed) return;
+  // The versions that stay have lost their delete markers, which brings even deleted objects back. New markers hide them.
+  const { done } = task;
+  await deleteObjects(task, bucket).finally(() => { task.done = done; });
 }
 
 /** @type {(settings: import("../versions.js").Versioning | null, destroys: boolean) => string} */
 function consequences(settings, destroys) {
   if (!hasVersions(settings)) return "The objects cannot be brought back.";
   if (destroys) {
-    const locks = " A version with a retention or a legal hold stays, is reported, and may become the current one.";
+    const locks = " A version with a retention or a legal hold stays as an old version, and is reported.";
     return `Every version is destroyed, and nothing can be undeleted.${settings?.object_lock ? locks : ""}`;
   }
   if (settings?.versioning === "enabled") return "All versions stay, locked or not, and take space. You can undelete or rewind later.";
