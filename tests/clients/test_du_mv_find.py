@@ -128,7 +128,8 @@ def test_a_limited_key_goes_on_after_a_refusal(site):
     s3 = site.s3()
     fill(s3, "closed", {"x": b"x"})
     fill(s3, "files", dict.fromkeys(["a/kept", "a/secret", "a/z", *(f"kept/{number}" for number in range(200))], b"x"))
-    rules = [("Allow", "ListAllMyBuckets", "*"), ("Allow", "*", "files*"), ("Deny", "GetObject", "*/secret"), ("Deny", "DeleteObject", "*/kept*")]
+    rules = [("Allow", "ListAllMyBuckets", "*"), ("Allow", "*", "files*")]
+    rules += [("Deny", "GetObject", "*/secret"), ("Deny", "DeleteObject", "*/kept*")]
     statements = [{"Effect": effect, "Action": f"s3:{action}", "Resource": f"arn:aws:s3:::{place}"} for effect, action, place in rules]
     key = site.rest("POST", "/v1/keys", {"policy": json.dumps({"Statement": statements})})
     limited = {"AWS_ACCESS_KEY_ID": key["access_key_id"], "AWS_SECRET_ACCESS_KEY": key["secret_access_key"], "check": False}
