@@ -245,6 +245,20 @@ def test_errors_name_their_cause(cluster, client, work):
         assert "JSON" in failure(HoldfastError, Client(url, AdminToken(token)).cluster).message
 
 
+def test_wrong_arguments_are_named_and_control_characters_are_escaped():
+    token = AdminToken("a-token")
+    with answering(b'HTTP/1.1 404 Not Found\r\n\r\n{"message": "no key a\\u001b[2J\\u009b\\u00fc"}') as (url, _):
+        assert str(failure(NotFound, Client(url, token).key_info, "abc", "a")).startswith("no key a\\x1b[2J\\x9bü.")
+        text = str(failure(UsageError, Client, url, "a-token"))
+        assert "AdminToken(token)" in text and "a-token" not in text
+        for path in ("/console", "/console/", "/console/#/buckets"):
+            assert "address of the console" in failure(UsageError, Client, url + path, token).message
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        client = Client(f"http://127.0.0.1:{server.getsockname()[1]}", token)
+        text = str(failure(UsageError, client.put_object, "abc", "a", Path("photo.jpg")))
+        assert "Path" in text and "opened with 'rb'" in text
+
+
 @pytest.mark.soak
 def test_a_call_goes_to_another_node_only_when_that_is_safe(cluster, site, client):
     def fresh(*first, timeout_s=45):

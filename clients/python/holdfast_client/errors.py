@@ -1,7 +1,10 @@
 """Why a call failed: what happened, what to do next, and whether anything changed."""
 
+import re
 from dataclasses import dataclass
 from typing import Any
+
+_CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 
 @dataclass(eq=False)
@@ -24,7 +27,9 @@ class HoldfastError(Exception):
 
     def __str__(self) -> str:
         unknown = " The change may have been made." if self.state_changed is None else ""
-        return f"{self.message}.{unknown} Next step: {self.what_to_do}"
+        text = f"{self.message}.{unknown} Next step: {self.what_to_do}"
+        # Messages quote the names of keys, whose control characters a terminal would act on.
+        return _CONTROL_CHARACTERS.sub(lambda found: repr(found[0])[1:-1], text)
 
 
 class UsageError(HoldfastError):

@@ -61,6 +61,8 @@ class Transport:
         self._endpoints = [_parse_endpoint(text.strip()) for text in texts if text.strip()]
         if not self._endpoints:
             raise UsageError("no REST endpoint is set", "set HOLDFAST_REST_ENDPOINT, for example to http://127.0.0.1:9001")
+        if not isinstance(credentials, (AccessKey, AdminToken)):
+            raise UsageError(f"credentials cannot be a {type(credentials).__name__}", "pass AdminToken(token) or AccessKey(key_id, secret)")
         self._tls = _tls_context(ca_file) if any(url.scheme == "https" for url in self._endpoints) else None
         self._credentials, self._timeout_s = credentials, timeout_s
         self._preferred = 0
@@ -141,7 +143,7 @@ class Transport:
         """Returns whether the body is to be chunked."""
         if "" in request.segments:
             raise UsageError(f"a name in the path of {request.method} {request.template} is empty", "pass a name")
-        if isinstance(body, (str, bytearray, memoryview, io.TextIOBase)):
+        if isinstance(body, (str, bytearray, memoryview, io.TextIOBase)) or not (isinstance(body, Iterable) or hasattr(body, "read")):
             raise UsageError(f"a body cannot be a {type(body).__name__}", "pass bytes, or a file that was opened with 'rb'")
         # Slashes are encoded, too, so that no proxy resolves `a/../b`.
         path = url.path.rstrip("/") + request.template.format(*(quote(segment, safe="") for segment in request.segments))
@@ -191,6 +193,8 @@ def _parse_endpoint(text: str) -> SplitResult:
     with suppress(ValueError):
         url = urlsplit(text)
         if url.scheme in ("http", "https") and url.hostname and url.port != 0 and re.fullmatch(r"[!-?A-~]+", text):
+            if url.path.rstrip("/").endswith("/console"):
+                raise UsageError(f"{text!r} is the address of the console, not of the REST API", "end the endpoint before /console")
             return url
     raise UsageError(f"{text!r} is not an http or https endpoint", "write for example http://127.0.0.1:9001")
 
