@@ -111,7 +111,8 @@ def test_each_key_of_a_batch_and_each_refusal_has_a_record_without_a_secret(site
     assert error_code(client(site, secret, key_id).get_object, Bucket="photos", Key="bob/1") == "InvalidAccessKeyId"
     assert requests.delete(f"{site.cluster.rest_endpoints[0]}/v1/buckets/photos/objects/bob/1").status_code == 401
     assert fields(found(site, 4, "hf://photos/bob/1", "--refused"), "operation", "principal", "claimed_key", "status") == [
-        ("DeleteObject", key_id, None, 403), ("GetObject", None, key_id, 403), ("GetObject", None, None, 403), ("DeleteObject", None, None, 401),
+        ("DeleteObject", key_id, None, 403), ("GetObject", None, key_id, 403),
+        ("GetObject", None, None, 403), ("DeleteObject", None, None, 401),
     ]
 
     root.put_bucket_logging(Bucket="photos", BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": "access/"}})
@@ -137,8 +138,9 @@ def test_odd_names_stay_whole_in_records_and_harmless_in_a_terminal(site):
     text = site.holdfast("audit", "hf://photos").stdout
     assert text.count("\n") == len(ODD_KEYS) and "\x1b" not in text
     for arguments, cause in [
-        (["enable", "--keep", "0"], "1 to 3650"), (["enable", "--keep", "36h"], "whole days"), (["enable", "--bucket", "missing"], "missing"),
-        (["enable", "--webhook", "missing"], "webhook set"), (["--since", "soon"], "soon"), (["off"], "disable"),
+        (["enable", "--keep", "0"], "1 to 3650"), (["enable", "--keep", "36h"], "whole days"),
+        (["enable", "--bucket", "missing"], "missing"), (["enable", "--webhook", "missing"], "webhook set"),
+        (["--since", "soon"], "soon"), (["off"], "disable"),
     ]:
         refused = site.holdfast("audit", *arguments, check=False)
         assert refused.returncode != 0 and cause in refused.stderr
