@@ -82,7 +82,8 @@ def test_metrics_count_by_bucket_and_strangers_neither_read_nor_use_up_the_label
     # A request is counted after its answer has left.
     until(lambda: requests_of(site.metrics(), "photos", "delete", "ok") == 1)
     metrics = site.metrics()
-    expected = {("read", "ok"): 2, ("read", "refused"): 1, ("write", "ok"): 1, ("list", "ok"): 1, ("delete", "refused"): 1, ("other", "ok"): 1}
+    expected = {("read", "ok"): 2, ("read", "refused"): 1, ("write", "ok"): 1, ("list", "ok"): 1}
+    expected |= {("delete", "refused"): 1, ("other", "ok"): 1}
     assert {labels: requests_of(metrics, "photos", *labels) for labels in expected} == expected
     assert requests_of(metrics, "(other)", "read", "refused") == 520 and not any("invented" in series for series in metrics)
     assert size <= metrics['holdfast_bucket_received_bytes_total{bucket="photos"}'] < size + 4096
