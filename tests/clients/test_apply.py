@@ -1,6 +1,7 @@
 """`holdfast apply` and `holdfast export` on real clusters. Every address in these files is a socket of the test."""
 
 import json
+import signal
 import socket
 import subprocess
 import tomllib
@@ -21,6 +22,8 @@ SECRETS = {
     "THUMBNAILS_TOKEN": "webhook-token-0123456789",
     "OFFSITE_SECRET": "remote-secret-0123456789",
 }
+PLAIN_BUCKET = {"copies": 3, "object_ownership": "BucketOwnerEnforced"}
+PLAIN_BUCKET |= dict.fromkeys(["owner", "versioning", "object_lock", "block_public_access"], False)
 one_node = pytest.mark.cluster(nodes=1)
 
 
@@ -104,7 +107,7 @@ def test_the_example_takes_effect_and_survives_a_round_trip(site, new_site, exam
     tables = tomllib.loads(file)
     assert tables["buckets"]["photos"]["quota"] == "2TB" and tables["buckets"]["site"]["public"] is True
     assert (tables["keys"]["backup"]["rights"], tables["keys"]["backup"]["prefix"]) == (["read", "write"], "2026/")
-    assert tables["audit"] == {"enabled": True, "bucket": "logs", "prefix": "audit/", "reads": False, "keep": "90d"}
+    assert tables["audit"] == {"enabled": True, "bucket": "logs", "prefix": "audit/", "webhook": False, "reads": False, "keep": "90d"}
     assert "WEBHOOK_THUMBNAILS_URL is not set" in apply(site, file, "--check", "--prune").stderr
     site.holdfast("apply", "--check", "--prune", "-", input=site.holdfast("export", "--json").stdout)
 
@@ -165,15 +168,21 @@ def test_each_mistake_is_named_before_anything_changes(site):
         ('[buckets.locked]\nmode = "strict"', "line 3, buckets.locked.mode", "new bucket"),
         ('[keys.new]\nsecret = "hunter2-hunter2"', "line 3", "secret_env"),
         ('[keys.new]\nsecret_env = "ABSENT"', "line 3", "ABSENT is not set"),
+        ('[keys.new]\nsecret_env = "hunter2-hunter2"', "line 3", "the variable that secret_env names is not set"),
+        ('[buckets.abc]\nowner = "alice"\nlog_to = "locked/"', "line 4", "locked has another owner"),
+        ('[buckets.abc]\nowner = "alice"\nlog_to = "first/"', "line 4", "the same owner"),
         ('[keys.new]\nrights = ["read"]\nbuckets = []', "keys.new", "buckets is empty"),
         ('[keys.new]\nbuckets = ["first"]', "line 3", "add rights"),
-        ('[keys.app]\nexpires = "2401-01-01T00:00:00Z"', "line 3", "fixed at creation"),
+        ('[keys.app]\nid = "app-id"\nexpires = "2401-01-01T00:00:00Z"', "line 4", "fixed at creation"),
         ('[roles.r]\nrights = ["read"]\ntrust = ["key:app"]', "line 4", "by its `id`"),
     ]:
         done = apply(site, f"[buckets.first]\n{wrong}\n", check=False)
         assert done.returncode == 2 and "declared.toml, " in done.stderr, wrong
         assert place in done.stderr and advice in done.stderr and "hunter2" not in done.stderr, wrong
     assert "did you mean locked?" in apply(site, '[audit]\nbucket = "loked"\n', "--dry-run", check=False).stderr
+    typo = apply(site, '[buckets.photos]\n[keys.new]\nrights = ["read"]\nbuckets = ["photso", "photos", "locked"]\n', "--dry-run").stderr
+    assert typo.count("neither exists") == 1 and "photso neither exists nor is declared; did you mean photos?" in typo
+    assert "hunter2" not in apply(site, '[keys.app]\nid = "app-id"\nsecret_env = "hunter2hunter2"\n', "--check").stderr
     assert exported(site) == before
 
 
@@ -252,7 +261,7 @@ def test_a_user_applies_and_exports_its_own_buckets(site):
     assert "only an operator" in apply(site, '[buckets.mine]\nquota = "9TB"\n', check=False, **alice).stderr
     assert apply(site, "[keys.more]\n", check=False, **alice).returncode == 5
     assert apply(site, "[buckets.of-bob]\npublic = true\n", check=False, **alice).returncode != 0
-    assert exported(site)["buckets"]["of-bob"] == {"copies": 3, "object_ownership": "BucketOwnerEnforced", "owner": "bob"}
+    assert exported(site)["buckets"]["of-bob"] == PLAIN_BUCKET | {"owner": "bob"}
 
 
 @pytest.mark.soak
@@ -280,6 +289,7 @@ def test_existing_entries_change_in_every_direction(site):
         write_quorum = 1
         conflict = "siblings"
         [keys.a]
+        id = "key-a"
         user = "alice"
         rights = ["read"]
         disabled = false
@@ -302,6 +312,7 @@ def test_existing_entries_change_in_every_direction(site):
         public = false
         block_public_access = false
         [keys.a]
+        id = "key-a"
         user = "bob"
         rights = ["write"]
         buckets = ["abc"]
@@ -316,10 +327,10 @@ def test_existing_entries_change_in_every_direction(site):
     assert "surplus copies are removed" in apply(site, second, "--yes", "--prune").stdout
     apply(site, second, "--check", "--prune")
     after = exported(site)
-    assert after["buckets"]["abc"] == {"copies": 2, "owner": "bob", "versioning": "suspended", "object_ownership": "BucketOwnerEnforced"}
+    assert after["buckets"]["abc"] == PLAIN_BUCKET | {"copies": 2, "owner": "bob", "versioning": "suspended"}
     assert after["audit"] == {"enabled": False}
     assert after["cluster"]["autopilot"] is False and after["cluster"]["throttle"] == "1MiB"
-    assert after["keys"]["a"] | {"id": ""} == {"id": "", "user": "bob", "disabled": True, "rights": ["write"], "buckets": ["abc"]}
+    assert after["keys"]["a"] == {"id": "key-a", "user": "bob", "disabled": True, "rights": ["write"], "buckets": ["abc"]}
     site.holdfast("cluster", "layout", "--wait")
     assert site.result("bucket", "info", "hf://abc")["n"] == 2
 
@@ -361,3 +372,72 @@ def test_what_other_clients_have_set_survives_an_export(site, new_site, closed_u
     apply(site, file, "--check", "--prune")
     apply(empty, file, WEBHOOK_HOOK_URL=f"{closed_url}/events")
     assert empty.holdfast("export").stdout == file
+
+
+@pytest.mark.soak
+@one_node
+def test_a_key_of_another_user_is_not_taken_for_the_declared_one(site):
+    apply(site, '[keys.app]\nid = "of-bob"\nuser = "bob"\nrights = ["read"]\n')
+    text = '[keys.app]\nsecret_env = "S"\n[keys.second]\nname = "app"\nuser = "alice"\nsecret_env = "T"\n'
+    secrets = {"S": "one-secret-0123456789", "T": "two-secret-0123456789"}
+    assert "2 to create, 1 not in the file" in apply(site, text, **secrets).stdout
+    apply(site, text, "--check", **secrets)
+    assert exported(site)["keys"]["of-bob"] == {"id": "of-bob", "name": "app", "user": "bob", "disabled": False, "rights": ["read"]}
+    apply(site, site.holdfast("export").stdout, "--check", "--prune")
+    assert "! OPENS ACCESS: the key's user changes" in apply(site, '[keys.app]\nid = "of-bob"\nuser = "alice"\n', "--dry-run").stdout
+
+
+@pytest.mark.soak
+@one_node
+def test_wider_rights_and_another_owner_get_a_caution(site):
+    def cautions(file):
+        return [caution for line in lines(apply(site, json.dumps(file), "--dry-run", "--json")) for caution in line.get("cautions", [])]
+
+    def key(**changes):
+        scope = {"rights": ["read"], "buckets": ["abc", "def"], "prefix": "a/b/", "until": "2400-01-01T00:00:00Z"}
+        return {"keys": {"app": {"user": "alice"} | scope | changes}}
+
+    apply(site, json.dumps(key() | {"buckets": {"abc": {}, "def": {}}}))
+    policy = {"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}
+    no_scope = dict.fromkeys(["rights", "buckets", "prefix", "until"])
+    wider = [{"buckets": None, "prefix": None}, {"buckets": ["abc", "ghi"]}, {"prefix": None}, {"prefix": "a/"}]
+    wider += [{"rights": ["read", "write"]}, {"until": None}]
+    for changes in [*wider, no_scope | {"policy": policy}, no_scope | {"rights": "all"}]:
+        assert cautions(key(**changes)) == ["OPENS ACCESS: the new rights may allow what the old ones did not"], changes
+    for changes in [{}, {"buckets": ["def"]}, {"prefix": "a/b/c/"}, {"until": "2399-01-01T00:00:00Z"}]:
+        assert cautions(key(**changes)) == [], changes
+    assert cautions({"buckets": {"abc": {"owner": "alice"}}}) == ["OPENS ACCESS: the bucket and all its objects pass to another owner"]
+    assert cautions({"buckets": {"new": {"owner": "alice"}}}) == []
+
+
+@pytest.mark.soak
+@one_node
+def test_an_export_finds_drift_from_the_defaults(site):
+    apply(site, '[audit]\nenabled = true\n[buckets.alog]\n[buckets.abc]\n[keys.app]\nid = "app-id"\n')
+    file = site.holdfast("export").stdout
+    apply(site, file, "--check", "--prune")
+    site.holdfast("audit", "enable", "--no-reads", "--keep", "1d", "--bucket", "alog")
+    site.holdfast("key", "disable", "app-id")
+    apply(site, "[buckets.abc]\nblock_public_access = true\n")
+    drift = apply(site, file, "--check", "--prune", "--json", check=False)
+    fields = {change["field"] for line in lines(drift) for change in line.get("changes", [])}
+    assert drift.returncode == DIFFERS and fields >= {"reads", "keep", "bucket", "disabled", "block_public_access"}
+    assert "the disabled key works again" in apply(site, file).stdout
+    assert site.holdfast("export").stdout == file
+
+
+@pytest.mark.soak
+@one_node
+def test_ctrl_c_loses_no_secret(site):
+    (site.work / "declared.json").write_text(json.dumps({"keys": {f"key-{n}": {} for n in range(900)}}))
+    options = {"cwd": site.work, "env": site.environment(), "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    printed = set()
+    with subprocess.Popen([site.binary, "apply", "declared.json", "--json", "--yes"], **options) as run:
+        for line in map(json.loads, run.stdout):
+            if "secret_access_key" in line:
+                if not printed:
+                    run.send_signal(signal.SIGINT)
+                printed.add(line["access_key_id"])
+        failure = json.loads(run.stderr.readlines()[-1])
+    assert (run.returncode, failure["error"]) == (130, "interrupted") and f"{len(printed)} of 900 entries are done" in failure["state"]
+    assert {key["id"] for key in exported(site)["keys"].values()} == printed

@@ -110,10 +110,10 @@ impl EntryReader<'_> {
                     Some(value) => value.trim().into(),
                     // Whether the secret is needed depends on what the cluster has.
                     None if field.kind.is_secret() => {
-                        entry.unset.insert(name, variable.to_owned());
+                        entry.unset.insert(name, shown_variable(variable, spelling));
                         return Ok(());
                     }
-                    None => return wrong(format!("the variable {variable} is not set"), "set it"),
+                    None => return wrong(format!("{} is not set", shown_variable(variable, spelling)), "set it"),
                 }
             }
             _ => self.file_text(field, place()?)?.into(),
@@ -150,6 +150,17 @@ fn check_variable_name(name: &str) -> Result<&str, Wrong> {
         "it is not the name of a variable",
         "write only the name, without $ or braces",
     )
+}
+
+/// A secret that was pasted in place of a name may be a valid name, so only names of the usual form are quoted.
+fn shown_variable(name: &str, spelling: &str) -> String {
+    const WORD_CHARS_MAX: usize = 15;
+    let is_upper_case = name.chars().all(|c| matches!(c, 'A'..='Z' | '0'..='9' | '_'));
+    let is_word = name.len() <= WORD_CHARS_MAX && !name.contains(|c: char| c.is_ascii_digit());
+    if is_upper_case && (is_word || name.contains('_')) {
+        return format!("the variable {name}");
+    }
+    format!("the variable that {spelling} names")
 }
 
 fn check_entry(section: Section, name: &str, given: &Value) -> Result<(), Wrong> {

@@ -35,7 +35,7 @@ pub struct EntryDifference {
     pub not_in_file: Vec<&'static str>,
     /// Why it is not pruned.
     pub kept_because: Option<String>,
-    /// The secrets whose variable is not set, with the name of that variable.
+    /// The secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
 }
 
@@ -86,24 +86,29 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
 }
 
-/// The id for each declared key that has one. A key without a declared id is found by its name.
+/// What finds a key without a declared id. Users choose the names of their keys, so a name alone would let any user
+/// pass off a key of its own as the declared one.
+pub fn name_and_user<'a>(table: &'a str, fields: &'a Value) -> (&'a str, Option<&'a str>) {
+    (fields["name"].as_str().unwrap_or(table), fields["user"].as_str())
+}
+
+/// The id for each declared key that has one, or that exists.
 fn match_keys<'a>(declared: &'a Entries, live: &'a Entries, mistakes: &mut Vec<Mistake>) -> BTreeMap<&'a str, &'a str> {
     let claimed: BTreeSet<&str> = declared.values().filter_map(|key| key.fields["id"].as_str()).collect();
-    let mut by_name = BTreeMap::<&str, Vec<&str>>::new();
+    let mut by_name = BTreeMap::<_, Vec<&str>>::new();
     for (id, key) in live.iter().filter(|(id, _)| !claimed.contains(id.as_str())) {
-        let name = key.fields["name"].as_str().unwrap_or_default();
-        by_name.entry(name).or_default().push(id);
+        by_name.entry(name_and_user("", &key.fields)).or_default().push(id);
     }
     let (mut matched, mut seen) = (BTreeMap::new(), BTreeMap::new());
     for (table, key) in declared {
         let mut refuse = |why: String, advice: &str| {
             mistakes.push(Mistake::new(Section::Keys, table, "id", (why, advice.to_owned())));
         };
-        let (id, name) = (key.fields["id"].as_str(), key.fields["name"].as_str().unwrap_or(table));
+        let (id, name) = (key.fields["id"].as_str(), name_and_user(table, &key.fields));
         if let Some(other) = seen.insert(id.ok_or(name), table) {
             refuse(format!("keys.{other} is the same key"), "give each key its own id");
         }
-        match (id, by_name.get(name).map_or(&[][..], Vec::as_slice)) {
+        match (id, by_name.get(&name).map_or(&[][..], Vec::as_slice)) {
             (Some(id), _) | (None, &[id]) => drop(matched.insert(table.as_str(), id)),
             (None, []) => {}
             (None, ids) => refuse(

@@ -1,7 +1,7 @@
 //! Carries out the steps of a difference, phase by phase, and reports each entry when it is done.
 //!
-//! **Invariant**: after a failure no further entry begins, but those under way run to their end. Cancelling them could
-//! lose the only copy of a new secret.
+//! **Invariant**: after a failure or an interrupt no further entry begins, but those under way run to their end.
+//! Cancelling them could lose the only copy of a new secret.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use super::requests;
 use super::state::Section;
 use super::steps::{EntrySteps, phases};
 use crate::commands::wording::grouped;
-use crate::failure::{Changes, Failure};
+use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, escape_control, note};
 
 /// Each change waits for a round among the nodes, so several buckets or keys change at once.
@@ -71,13 +71,8 @@ struct ExecutionProgress {
 pub async fn run(rest: &RestClient, all: &[EntryDifference], out: Printer) -> Result<(), Failure> {
     let phases = phases(all);
     let mut phases_left = BTreeMap::new();
-    let with_layout = || all.iter().filter(|entry| changes_layout(entry));
-    for entry in phases
-        .iter()
-        .flatten()
-        .map(|planned| planned.entry)
-        .chain(with_layout())
-    {
+    let with_layout = all.iter().filter(|entry| changes_layout(entry));
+    for entry in phases.iter().flatten().map(|planned| planned.entry).chain(with_layout) {
         *phases_left.entry(entry as EntryId).or_default() += 1;
     }
     let progress = RefCell::new(ExecutionProgress {
@@ -90,40 +85,66 @@ pub async fn run(rest: &RestClient, all: &[EntryDifference], out: Printer) -> Re
         failure: None,
     });
     let execution = Execution { rest, progress };
-    for phase in &phases {
-        // All webhooks share one row of the registry, and so do all providers.
-        let has_own_row = |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys);
-        let at_once = if phase.iter().all(has_own_row) {
-            ENTRIES_AT_ONCE
-        } else {
-            1
-        };
-        let each = async |planned| {
-            if let Err(failure) = execution.entry(planned).await {
-                execution.progress.borrow_mut().failure.get_or_insert(failure);
-            }
-        };
-        stream::iter(phase).for_each_concurrent(at_once, each).await;
-    }
-    let mut progress = execution.progress.into_inner();
-    if let Some(failure) = progress.failure.take() {
-        return Err(progress.with_state(failure));
-    }
-    if let Some(request) = layout_change(all) {
-        let applied = async {
-            rest.apply_layout_change(&rest.preview_layout_change(&request).await?)
-                .await
-        };
-        applied.await.map_err(|error| progress.with_state(error.into()))?;
-        with_layout().try_for_each(|entry| progress.end_phase(entry))?;
-        if !request.copies.is_empty() && !progress.out.is_json() {
-            note("The copies change in the background. `holdfast cluster layout --wait` follows that.");
-        }
-    }
+    let outcome = tokio::select! {
+        // The signal handler is installed at the first poll, which must precede the first request.
+        biased;
+        failure = execution.interrupts() => Err(failure),
+        outcome = execution.all_phases(&phases, all) => outcome,
+    };
+    let progress = execution.progress.into_inner();
+    outcome.map_err(|failure| progress.with_state(failure))?;
     progress.out.finish()
 }
 
 impl Execution<'_> {
+    /// The first Ctrl-C counts as a failure, so that the entries under way finish. Returns at the second.
+    async fn interrupts(&self) -> Failure {
+        let _ = tokio::signal::ctrl_c().await;
+        let failure = Failure::new("interrupted", "keep any secret that is printed above").exit(Exit::Interrupted);
+        self.progress.borrow_mut().failure.get_or_insert(failure);
+        if !self.progress.borrow().out.is_json() {
+            note("Finishing the entries under way. Another Ctrl-C ends at once, and may lose the secrets of new keys.");
+        }
+        let _ = tokio::signal::ctrl_c().await;
+        let advice = "add secret_env to each new key whose secret is not printed above";
+        let failure = Failure::new("interrupted while requests were under way", advice);
+        failure.exit(Exit::Interrupted).changes(Changes::Unknown)
+    }
+
+    async fn all_phases(&self, phases: &[Vec<EntrySteps<'_>>], all: &[EntryDifference]) -> Result<(), Failure> {
+        for phase in phases {
+            // All webhooks share one row of the registry, and so do all providers.
+            let has_own_row =
+                |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys);
+            let at_once = if phase.iter().all(has_own_row) {
+                ENTRIES_AT_ONCE
+            } else {
+                1
+            };
+            let each = async |planned| {
+                if let Err(failure) = self.entry(planned).await {
+                    self.progress.borrow_mut().failure.get_or_insert(failure);
+                }
+            };
+            stream::iter(phase).for_each_concurrent(at_once, each).await;
+        }
+        if let Some(failure) = self.progress.borrow_mut().failure.take() {
+            return Err(failure);
+        }
+        if let Some(request) = layout_change(all) {
+            let previewed = self.rest.preview_layout_change(&request).await?;
+            self.rest.apply_layout_change(&previewed).await?;
+            let mut progress = self.progress.borrow_mut();
+            for entry in all.iter().filter(|entry| changes_layout(entry)) {
+                progress.end_phase(entry)?;
+            }
+            if !request.copies.is_empty() && !progress.out.is_json() {
+                note("The copies change in the background. `holdfast cluster layout --wait` follows that.");
+            }
+        }
+        Ok(())
+    }
+
     async fn entry(&self, EntrySteps { entry, steps }: &EntrySteps<'_>) -> Result<(), Failure> {
         if self.progress.borrow().failure.is_some() {
             return Ok(());

@@ -8,10 +8,10 @@ use clap::Args;
 use holdfast_node::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
-use super::grammar::{FieldKind, default_of, fields_of};
+use super::grammar::{FieldKind, FieldLife, default_of, fields_of};
 use super::live::LiveReader;
 use super::short_forms::written;
-use super::state::{Entries, LiveState, Section, toml_key};
+use super::state::{Entries, Entry, LiveState, Section, toml_key};
 use crate::commands::connection::RestArgs;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, note};
@@ -56,12 +56,9 @@ pub async fn run(args: ExportArgs, json: bool) -> Result<(), Failure> {
 pub fn file_of(live: &LiveState) -> (String, Value) {
     let (mut text, mut tree, mut variables) = (HEAD.to_owned(), json!({}), BTreeSet::new());
     for (&section, entries) in &live.sections {
-        let mut tables: Vec<(&str, &Value)> = match section {
+        let mut tables: Vec<(&str, &Entry)> = match section {
             Section::Keys => key_tables(entries),
-            _ => entries
-                .iter()
-                .map(|(name, entry)| (name.as_str(), &entry.fields))
-                .collect(),
+            _ => entries.iter().map(|(name, entry)| (name.as_str(), entry)).collect(),
         };
         tables.sort_by_key(|(name, _)| *name);
         // An empty table tells `--prune` that there shall be none of these.
@@ -69,10 +66,10 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
         if tables.is_empty() {
             text += &format!("\n\n[{}]", section.name());
         }
-        for (name, fields) in tables {
-            let written = written_fields(section, name, fields, live.is_operator, &mut variables);
+        for (name, entry) in tables {
+            let written = written_fields(section, name, entry, live.is_operator, &mut variables);
             text += &format!("\n\n[{}]", section.title(name));
-            if let Some(origin) = fields["origin"].as_str() {
+            if let Some(origin) = entry.fields["origin"].as_str() {
                 text += &format!("\n# Its URL begins with {origin}");
             }
             for (field, value) in &written {
@@ -88,7 +85,7 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
 }
 
 /// A key's table has its name, or its id if the name does not tell it from all others.
-fn key_tables(keys: &Entries) -> Vec<(&str, &Value)> {
+fn key_tables(keys: &Entries) -> Vec<(&str, &Entry)> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for name in keys.values().filter_map(|key| key.fields["name"].as_str()) {
         *counts.entry(name).or_default() += 1;
@@ -96,26 +93,39 @@ fn key_tables(keys: &Entries) -> Vec<(&str, &Value)> {
     let is_unique = |name: &&str| !name.is_empty() && counts[name] == 1 && !keys.contains_key(*name);
     let tables = keys
         .iter()
-        .map(|(id, key)| (key.fields["name"].as_str().filter(is_unique).unwrap_or(id), &key.fields));
+        .map(|(id, key)| (key.fields["name"].as_str().filter(is_unique).unwrap_or(id), key));
     tables.collect()
 }
 
 fn written_fields(
     section: Section,
     name: &str,
-    fields: &Value,
+    entry: &Entry,
     is_operator: bool,
     variables: &mut BTreeSet<String>,
 ) -> Vec<(String, Value)> {
-    let mut all = Vec::new();
+    let (fields, mut all) = (&entry.fields, Vec::new());
     for field in fields_of(section) {
         let value = &fields[field.name];
         let is_left_out = match (section, field.name) {
-            (Section::Cluster, _) | (Section::Audit, "enabled") | (Section::Keys, "policy") => false,
+            (Section::Cluster, _) | (Section::Audit, "enabled") => false,
+            // A log that is off has no options.
+            (Section::Audit, _) => fields["enabled"].is_null(),
             // Without a variable, another cluster draws a new secret.
             (Section::Keys, "secret") => true,
             (Section::Keys, "name") => value == name,
             (Section::Buckets, "owner") if !is_operator => true,
+            _ if entry.denied.contains(&field.name) => true,
+            // These kinds cannot be written as `false`.
+            _ if matches!(
+                field.kind,
+                FieldKind::ShortForm | FieldKind::Copies | FieldKind::Word(_)
+            ) && value.is_null() =>
+            {
+                true
+            }
+            // Pruning does not reset such a field, so `--check` finds its drift only if the file names it.
+            _ if field.life == FieldLife::Kept && !field.kind.is_secret() => false,
             _ => *value == default_of(field.name, fields),
         };
         if is_left_out {

@@ -12,6 +12,7 @@ use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::configuration::KINDS;
 use serde_json::{Value, json};
 
+use super::difference::name_and_user;
 use super::grammar::{FieldKind, defaults, fields_of, majority};
 use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
@@ -191,7 +192,8 @@ impl LiveReader<'_> {
             let is_declared = self
                 .declared
                 .is_none_or(|file| file[&Section::Buckets].contains_key(&bucket.name));
-            let mut entry = Entry::from(json!({}));
+            // The target of an access log must have the owner of its source.
+            let mut entry = Entry::from(json!({ "owner": bucket.ownership.user }));
             if is_declared {
                 entry = self.bucket(&bucket).await?;
             } else if self.prunes {
@@ -315,18 +317,18 @@ impl LiveReader<'_> {
             answer => Some(answer?.into_typed()),
         };
         for section in sections.into_iter().chain([Section::Keys]) {
-            // A key is declared under any name, so its id is tried first, and then its name.
-            let by_name: BTreeMap<(bool, &str), &Entry> = declared(section)
+            // A key is declared under any name, so its id is tried first, and then its name and user.
+            let by_name: BTreeMap<_, &Entry> = declared(section)
                 .map(
                     |(name, entry)| match entry.fields["id"].as_str().filter(|_| section == Section::Keys) {
-                        Some(id) => ((true, id), entry),
-                        None => ((false, entry.fields["name"].as_str().unwrap_or(name)), entry),
+                        Some(id) => (Ok(id), entry),
+                        None => (Err(name_and_user(name, &entry.fields)), entry),
                     },
                 )
                 .collect();
             for (name, entry) in live.sections.get_mut(&section).into_iter().flatten() {
-                let label = entry.fields["name"].as_str().unwrap_or(name);
-                let wanted = by_name.get(&(true, name.as_str())).or(by_name.get(&(false, label)));
+                let label = name_and_user(name, &entry.fields);
+                let wanted = by_name.get(&Ok(name.as_str())).or(by_name.get(&Err(label))).copied();
                 let wanted = wanted.map_or(Value::Null, |wanted| wanted.fields.clone());
                 for field in fields_of(section).iter().filter(|field| field.kind.is_secret()) {
                     let (path, secret) = (format!("{}/{name}/{}", section.name(), field.name), &wanted[field.name]);

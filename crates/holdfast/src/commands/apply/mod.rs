@@ -91,6 +91,9 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
             ));
         }
     }
+    for warning in checks::warnings(&all, &live) {
+        note(format_args!("warning: {warning}"));
+    }
     let mut out = Printer::for_changes(json);
     preview::print(&all, &mut out)?;
     let work = all.iter().filter(|entry| entry.has_work()).count();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy};
 use super::grammar::{FieldKind, FieldSpec};
-use super::short_forms::written;
+use super::short_forms::{scope_of, written};
 use super::state::{Section, strings};
 use crate::commands::wording::grouped;
 use crate::failure::Failure;
@@ -165,6 +165,7 @@ fn changed_lines(old: &[String], new: &[String]) -> Vec<String> {
 
 /// What cannot be undone, deletes data, opens access, or ends a protection.
 pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
+    const WIDER: &str = "OPENS ACCESS: the new rights may allow what the old ones did not";
     let (old, new) = (&entry.old, &entry.new);
     let sets = |field: &str| entry.changes(field) && !new[field].is_null();
     let drops = |field: &str| entry.changes(field) && new[field].is_null();
@@ -183,14 +184,25 @@ pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
         (Section::Keys, EntryAction::Create | EntryAction::Change) => {
             let is_unlimited = |key: &Value| ["policy", "user", "boundary"].iter().all(|field| key[field].is_null());
             let is_new = entry.action == EntryAction::Create;
+            let loses_all_limits = is_unlimited(new) && (is_new || !is_unlimited(old));
             &[
                 (
-                    is_unlimited(new) && (is_new || !is_unlimited(old)),
+                    loses_all_limits,
                     "OPENS ACCESS: the key may do everything in every bucket",
                 ),
+                (
+                    !loses_all_limits && may_allow_more(&old["policy"], &new["policy"]),
+                    WIDER,
+                ),
+                (
+                    !is_new && entry.changes("user"),
+                    "OPENS ACCESS: the key's user changes, and with it the buckets that it reaches",
+                ),
+                (drops("disabled"), "OPENS ACCESS: the disabled key works again"),
                 (!is_new && sets("secret"), "IRREVERSIBLE: the old secret stops working"),
             ]
         }
+        (Section::Roles, EntryAction::Change) => &[(may_allow_more(&old["policy"], &new["policy"]), WIDER)],
         (Section::Buckets, EntryAction::Create | EntryAction::Change) => {
             let rules = new["lifecycle"]["Rules"].as_array().into_iter().flatten();
             let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
@@ -227,6 +239,10 @@ pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
                     "OPENS ACCESS: the bucket is public",
                 ),
                 (
+                    entry.action == EntryAction::Change && entry.changes("owner"),
+                    "OPENS ACCESS: the bucket and all its objects pass to another owner",
+                ),
+                (
                     sets("unsigned_writes"),
                     "OPENS ACCESS: requests without a key may write",
                 ),
@@ -245,4 +261,26 @@ pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
         _ => &[],
     };
     all.iter().filter_map(|(holds, text)| holds.then_some(*text)).collect()
+}
+
+/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
+fn may_allow_more(old: &Value, new: &Value) -> bool {
+    if old.is_null() || old == new {
+        return false;
+    }
+    let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
+        return true;
+    };
+    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
+    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
+    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
+        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
+    };
+    let old_prefix = old["prefix"].as_str().unwrap_or_default();
+    let is_narrower = strings(&new["rights"]).iter().all(had_right)
+        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
+        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
+        // Both times are in UTC and in whole seconds, so their texts sort as they do.
+        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
+    !is_narrower
 }

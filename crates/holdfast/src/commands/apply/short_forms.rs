@@ -10,7 +10,7 @@ use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::grammar::FieldSpec;
+use super::grammar::{FieldKind, FieldLife, FieldSpec};
 use super::state::{Section, Wrong, strings, wrong};
 use super::values::{self, TIME_FORM, configuration, is_off, refused, unusable};
 use crate::commands::buckets::rule_templates::{abort_uploads_rule, event_rule, expiry_rule, replication_rule};
@@ -267,6 +267,16 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
     };
     let short = guesses.into_iter().find(is_exact);
     short.unwrap_or_else(|| vec![(field.name, values::written(field.kind, value))])
+}
+
+/// The `rights`, `buckets`, `prefix` and `until` that give a key's or a role's policy, if it has such a short form.
+pub fn scope_of(policy: &Value) -> Option<Value> {
+    let field = FieldSpec {
+        name: "policy",
+        kind: FieldKind::Policy,
+        life: FieldLife::Kept,
+    };
+    Some(Value::from_iter(written(Section::Keys, "", &field, policy))).filter(|scope| scope["rights"].is_array())
 }
 
 /// Reads the limits from where a ready-made policy has them, and combines them with each set of rights.

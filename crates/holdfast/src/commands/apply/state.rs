@@ -82,7 +82,7 @@ pub const OTHER_SECRET: Value = Value::Bool(true);
 pub struct Entry {
     /// A JSON object, or null without any field.
     pub fields: Value,
-    /// In a file: the secrets whose variable is not set, with the name of that variable.
+    /// In a file: the secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
     /// In a cluster: the fields that a policy hides from this client.
     pub denied: Vec<&'static str>,

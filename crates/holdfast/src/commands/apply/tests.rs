@@ -137,7 +137,7 @@ fn what_is_left_out_stays_unless_it_is_pruned() {
 fn pruning_never_lifts_a_limit_of_a_key() {
     let before = "[keys.k]\nid = 'kkk'\nuser = 'alice'\nrights = ['read']\ndisabled = true";
     assert_eq!(
-        actions(&difference(before, "[keys.k]", true)),
+        actions(&difference(before, "[keys.k]\nid = 'kkk'", true)),
         [("k", EntryAction::Unchanged)]
     );
 }

@@ -1,5 +1,7 @@
 //! Finds the changes of a bucket that the cluster would refuse.
 
+use std::collections::BTreeMap;
+
 use holdfast_s3::configuration::KINDS;
 use holdfast_s3::configuration::notification::NotificationRules;
 use holdfast_s3::configuration::replication::ReplicationRules;
@@ -37,6 +39,18 @@ impl EntryCheck<'_> {
             if let Some(rules) = parsed.downcast_ref::<ReplicationRules>() {
                 self.lasting_reference(kind.name, Section::Remotes, &rules.remote, live);
             }
+        }
+    }
+
+    /// `owners` has the owner that each bucket will have.
+    pub(super) fn log_target(&mut self, owners: &BTreeMap<&str, &Value>) {
+        let entry = self.entry;
+        if let Some(target) = entry.new["logging"]["LoggingEnabled"]["TargetBucket"].as_str()
+            && entry.changes("logging")
+            && owners.get(target).is_some_and(|owner| **owner != entry.new["owner"])
+        {
+            let why = format!("the target {target} has another owner than this bucket");
+            self.refuse("logging", why, "give both the same owner, or choose another target");
         }
     }
 

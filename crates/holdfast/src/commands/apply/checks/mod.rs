@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
+use super::short_forms::scope_of;
 use super::state::{LiveState, Mistake, OTHER_SECRET, Section, Sections, strings, suggestion};
 use super::values::{refused, written};
 use crate::commands::arguments::DAY_S;
@@ -26,6 +27,12 @@ const SUGGESTIONS_MAX: usize = 20;
 
 pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, now: Timestamp) -> Vec<Mistake> {
     let (names, mut mistakes) = (names_afterwards(all, live), Vec::new());
+    let buckets = all
+        .iter()
+        .filter(|entry| entry.section == Section::Buckets && entry.action != EntryAction::Delete);
+    let owners = buckets
+        .map(|bucket| (bucket.name.as_str(), &bucket.new["owner"]))
+        .collect();
     for entry in all.iter().filter(|entry| entry.action != EntryAction::Delete) {
         let mut check = EntryCheck {
             entry,
@@ -46,7 +53,13 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         }
         check.fields(now);
         match entry.section {
-            Section::Buckets => check.bucket(live.is_operator),
+            Section::Buckets => {
+                check.bucket(live.is_operator);
+                // A user's new bucket has no owner yet, and all buckets of a user get the same.
+                if live.is_operator {
+                    check.log_target(&owners);
+                }
+            }
             Section::Keys => check.key(live),
             Section::Roles => check.role(),
             Section::Webhooks => check.webhook(),
@@ -75,6 +88,31 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         }
     }
     mistakes
+}
+
+/// Rights may name a bucket that is created later, so an unknown one is no mistake.
+pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
+    let known = names_afterwards(all, live)
+        .remove(&Section::Buckets)
+        .unwrap_or_default();
+    let mut warnings = Vec::new();
+    for entry in all
+        .iter()
+        .filter(|entry| entry.section != Section::Buckets && entry.changes("policy"))
+    {
+        let buckets = strings(&scope_of(&entry.new["policy"]).unwrap_or_default()["buckets"]);
+        for name in buckets.iter().filter(|name| !known.contains(*name)) {
+            let nearest =
+                (warnings.len() < SUGGESTIONS_MAX).then(|| suggestion(name, known.iter().map(String::as_str)));
+            let advice = nearest.filter(|nearest| nearest.ends_with('?'));
+            let advice = advice.as_deref().unwrap_or("check its name, or declare it");
+            warnings.push(format!(
+                "{}: the bucket {name} neither exists nor is declared; {advice}",
+                entry.title()
+            ));
+        }
+    }
+    warnings
 }
 
 /// The names that exist after the change. A section that this client cannot read is absent.
@@ -159,7 +197,8 @@ impl EntryCheck<'_> {
             // Only a key can change without its secret, because the other routes replace the whole entry.
             let needs_secret = entry.section != Section::Keys || entry.action == EntryAction::Create;
             if let Some(variable) = entry.unset.get(name).filter(|_| needs_secret) {
-                self.refuse(name, format!("the variable {variable} is not set"), "set it");
+                let advice = format!("set it; {name}_env takes the name of a variable, and not its value");
+                self.refuse(name, format!("{variable} is not set"), advice);
             } else if field.kind.is_secret() && needs_secret && *new == OTHER_SECRET {
                 let why = "the cluster takes this entry only whole, and its secret cannot be read back";
                 self.refuse(name, why, format!("add {name}_env or {name}_file"));
