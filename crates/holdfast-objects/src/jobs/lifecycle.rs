@@ -337,6 +337,7 @@ impl Pass {
 mod tests {
     use bytes::Bytes;
     use futures_util::stream;
+    use holdfast_node::clock::unix_ms;
     use holdfast_node::cluster::CreateBucket;
     use holdfast_s3::configuration::lifecycle::DAY_MS;
     use holdfast_s3::model::digests::DeclaredDigests;
