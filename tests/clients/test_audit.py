@@ -261,7 +261,7 @@ def test_a_webhook_that_was_down_gets_every_record_and_the_status_tells(site):
     s3.put_object(Bucket="photos", Key="second")
     until(lambda: "audit_failing" in site.findings())
     status = site.holdfast("audit", "status").stdout
-    assert "are waiting" in status and "the webhook siem takes no records" in status and "secret=1" not in status
+    assert "are waiting" in status and "delivery to the webhook siem fails" in status and "secret=1" not in status
     assert site.metrics()["holdfast_audit_failures_total"] > 0
     receiver.start()
     until(lambda: "second" in keys() and "audit_failing" not in site.findings())
@@ -350,3 +350,29 @@ def test_put_bucket_logging_writes_the_lines_of_aws_while_the_audit_log_is_off(s
     until(lambda: "the access log of photos" in site.findings().get("audit_dropped", {}).get("message", ""))
     s3.put_bucket_logging(Bucket="photos", BucketLoggingStatus={})
     assert "LoggingEnabled" not in s3.get_bucket_logging(Bucket="photos")
+
+
+@ONE_NODE
+def test_changing_the_target_neither_shortens_nor_gives_away_the_log(site):
+    buckets(site, "logs")
+    client(site, *new_key(site, "laptop", "--user", "ada")).create_bucket(Bucket="foreign")
+    site.holdfast("audit", "enable", "--keep", "365d")
+    assert site.result("audit", "enable", "--bucket", "logs")["options"]["keep_days"] == 365
+    assert "belongs to ada" in site.holdfast("audit", "enable", "--bucket", "foreign", check=False).stderr
+    site.rest("PUT", "/v1/webhooks/hook", {"url": f"{site.cluster.s3_endpoints[0]}/none"})
+    site.holdfast("audit", "enable", "--webhook", "hook")
+    assert "the audit log goes to" in site.holdfast("webhook", "delete", "hook", "--yes", check=False).stderr
+    site.holdfast("audit", "disable")
+    site.holdfast("webhook", "delete", "hook", "--yes")
+
+
+@ONE_NODE
+def test_a_refused_copy_shows_at_its_source_and_rest_uses_the_names_of_s3(site):
+    buckets(site, "photos").put_object(Bucket="photos", Key="private")
+    ada = client(site, *new_key(site, "laptop", "--user", "ada"))
+    ada.create_bucket(Bucket="foreign")
+    site.holdfast("audit", "enable")
+    assert error_code(ada.copy_object, Bucket="foreign", Key="taken", CopySource="photos/private") == "AccessDenied"
+    assert fields(found(site, 1, "hf://photos/private"), "operation", "user", "status") == [("CopySource", "ada", 403)]
+    site.rest("DELETE", "/v1/buckets/photos/configurations/cors")
+    assert found(site, 1, "--operation", "DeleteBucketCors")[0]["front_end"] == "rest"

@@ -100,6 +100,29 @@ impl AuditedRoute {
     }
 }
 
+/// S3's name for a request about one kind of a bucket's configuration.
+fn configuration_operation(method: &Method, kind: &str) -> Option<String> {
+    let verb = match (method, kind) {
+        // S3 removes these by storing an empty document.
+        (&Method::PUT, _) | (&Method::DELETE, "notification" | "logging") => "Put",
+        (&Method::DELETE, _) => "Delete",
+        _ => "Get",
+    };
+    let noun = match kind {
+        "cors" => "Cors",
+        "encryption" => "Encryption",
+        "lifecycle" if verb == "Delete" => "Lifecycle",
+        "lifecycle" => "LifecycleConfiguration",
+        "logging" => "Logging",
+        "notification" => "NotificationConfiguration",
+        "replication" => "Replication",
+        "tagging" => "Tagging",
+        "website" => "Website",
+        _ => return None,
+    };
+    Some(format!("{verb}Bucket{noun}"))
+}
+
 /// `None` for health checks, metrics, the files of the console, and paths that do not exist.
 pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Option<AuditedRequest> {
     let mut routes = ROUTES.iter().filter(|route| route.method == method);
@@ -112,7 +135,10 @@ pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Opti
             "rest"
         },
         kind: route.kind,
-        operation: route.operation.clone(),
+        operation: (route.operation.ends_with("BucketConfiguration"))
+            .then(|| configuration_operation(method, subject))
+            .flatten()
+            .unwrap_or_else(|| route.operation.clone()),
         subject: url::decode(subject).unwrap_or(subject.into()).into_owned(),
     })
 }
@@ -134,6 +160,16 @@ mod tests {
             (Method::GET, "/v1/buckets/b/objects//", Some("GetObject ")),
             (Method::GET, "/v1/buckets/b/objects/", Some("ListObjects ")),
             (Method::PUT, "/v1/keys/a%20b/policy", Some("ReplaceKeyPolicy a b")),
+            (
+                Method::DELETE,
+                "/v1/buckets/b/configurations/lifecycle",
+                Some("DeleteBucketLifecycle lifecycle"),
+            ),
+            (
+                Method::PUT,
+                "/v1/buckets/b/configurations/quota",
+                Some("ReplaceBucketConfiguration quota"),
+            ),
             (Method::POST, "/console/session", Some("SignIn ")),
             (Method::GET, "/console/session", None),
             (Method::GET, "/metrics", None),

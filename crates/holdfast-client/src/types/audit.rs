@@ -9,7 +9,7 @@ use super::status::Success;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AuditOptions {
-    /// A private bucket that gets the records as objects of JSON lines
+    /// A private bucket of no user, which gets the records as objects of JSON lines
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<String>,
     /// The beginning of the keys of those objects
@@ -21,7 +21,7 @@ pub struct AuditOptions {
     /// Whether reads are recorded. Refused ones always are. Default: true
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<bool>,
-    /// How long the cluster keeps records for searches and for a target that fails. Default: 30
+    /// How long the cluster keeps records for searches and for a target that fails. Default: as before, and 30 at first
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 3650))]
     pub keep_days: Option<u32>,

@@ -37,6 +37,14 @@ impl AuditTarget {
             let message = format!("the bucket {name} is public, and the audit log names all buckets and keys");
             return Err(RequestError::bad_request(message, "choose a private bucket"));
         }
+        if let Some(user) = &bucket.access.ownership.user {
+            let message =
+                format!("the bucket {name} belongs to {user}, who could read and delete the whole cluster's log");
+            return Err(RequestError::bad_request(
+                message,
+                "choose a bucket that belongs to no user",
+            ));
+        }
         Ok(Self::Bucket {
             name: name.to_owned(),
             id: bucket.settings.id.0,
@@ -94,6 +102,19 @@ pub async fn disable(backend: &Backend) -> BackendResult<AuditSetting> {
         return Ok(setting);
     }
     AuditSetting::change(backend, |setting| switch(setting, false)).await
+}
+
+/// Refuses the deletion of a webhook to which the log goes.
+pub async fn require_not_target(backend: &Backend, webhook: &str) -> RequestResult<()> {
+    let setting = AuditSetting::read(backend).await?;
+    if setting.enabled && matches!(&setting.target, Some(AuditTarget::Webhook { name }) if name == webhook) {
+        let advice = "run `holdfast audit enable` with another target, or `holdfast audit disable`";
+        return Err(RequestError::bad_request(
+            format!("the audit log goes to the webhook {webhook}"),
+            advice,
+        ));
+    }
+    Ok(())
 }
 
 fn switch(setting: &mut AuditSetting, enabled: bool) {

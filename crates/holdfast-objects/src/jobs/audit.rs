@@ -100,7 +100,7 @@ impl Job for AuditDelivery {
             return ControlFlow::Break(());
         };
         let failure = deliver(backend, &target, progress).await.err();
-        let failure = failure.map(|why| format!("{} takes no records: {why}", target.describe()));
+        let failure = failure.map(|why| format!("delivery to {} fails: {why}", target.describe()));
         if backend.set_audit_failure(FAILING_PART, failure.clone()) {
             if let Some(why) = &failure {
                 warn!(why, "audit records wait for their target; see `holdfast audit status`");

@@ -155,7 +155,14 @@ impl<'a> SourceObject<'a> {
         };
         (caller.source).audit(|record| record.copy_source = format!("{:.64}/{}", from.bucket, from.key));
         let encryption = from.encryption.as_ref();
-        let (source, tags) = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await?;
+        let opened = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await;
+        if let Err(error) = &opened {
+            // The owner of the source cannot search the records of the target's bucket.
+            backend
+                .audit_key(caller, COPY_SOURCE, (&from.bucket, &from.key), Some(error))
+                .await;
+        }
+        let (source, tags) = opened?;
         let found = &source.found;
         match (from.preconditions).evaluate(&found.sibling.content.etag, found.modified_ms()) {
             PreconditionResult::Proceed => Ok((source, tags)),

@@ -102,6 +102,7 @@ pub(crate) async fn change(
     ) {
         (Some(user), None, None, None, None) => {
             caller.require_operator()?;
+            caller.source.audit(|record| record.subject = format!("{user:.64}"));
             // The present owner cannot deny this action to the operator.
             let bucket = open("PutBucketPolicy").await?;
             give_bucket(backend, &bucket, (!user.is_empty()).then_some(&user)).await?

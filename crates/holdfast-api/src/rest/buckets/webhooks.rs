@@ -10,6 +10,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::Caller;
 use holdfast_objects::attributes::BucketBacklog;
+use holdfast_objects::audit_log::target::require_not_target;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::events::backlog::published_backlog;
 use holdfast_objects::events::{queued_events, webhooks};
@@ -186,6 +187,7 @@ pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPat
 )]
 pub(crate) async fn delete(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
     let (name, _) = find(&app.backend, &caller, name).await?;
+    require_not_target(&app.backend, &name).await?;
     webhooks::delete(&app.backend.client, &name).await?;
     answer(&app.backend, Vec::new()).await
 }

@@ -28,6 +28,7 @@ async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
     if setting.target.is_some() {
         waiting_since = QueuedBatches::oldest(&app.backend).await?.since_ms().map(time);
     }
+    options.keep_days = Some(kept_days(&setting));
     match setting.target {
         Some(AuditTarget::Bucket { name, prefix, .. }) => (options.bucket, options.prefix) = (Some(name), Some(prefix)),
         Some(AuditTarget::Webhook { name }) => options.webhook = Some(name),
@@ -35,11 +36,6 @@ async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
     }
     let was_enabled = setting.keep_days > 0;
     options.reads = Some(setting.reads || !was_enabled);
-    options.keep_days = Some(if was_enabled {
-        setting.keep_days
-    } else {
-        KEEP_DAYS_DEFAULT
-    });
     let (_, health) = app.watch.state().current_health().await;
     let findings = health.findings.iter();
     let ours = findings.filter(|finding| matches!(finding.kind, FindingKind::AuditFailing | FindingKind::AuditDropped));
@@ -51,6 +47,13 @@ async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
         waiting_since,
         problems: ours.map(|finding| finding.text.clone()).collect(),
     }))
+}
+
+const fn kept_days(setting: &AuditSetting) -> u32 {
+    match setting.keep_days {
+        0 => KEEP_DAYS_DEFAULT,
+        days => days,
+    }
 }
 
 /// Get the state of the audit log
@@ -86,10 +89,12 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
             return Err(Problem::bad_request(message, "name one target"));
         }
     };
-    let (reads, keep_days) = (
-        options.reads.unwrap_or(true),
-        options.keep_days.unwrap_or(KEEP_DAYS_DEFAULT),
-    );
+    let reads = options.reads.unwrap_or(true);
+    // Somebody who only corrects the target must not delete old records by that.
+    let keep_days = match options.keep_days {
+        Some(days) => days,
+        None => kept_days(&AuditSetting::read(backend).await?),
+    };
     caller.source.audit(|record| {
         let to = target.as_ref().map_or("no target".to_owned(), AuditTarget::describe);
         record.detail = format!(
@@ -126,6 +131,11 @@ pub(crate) async fn search(
     Query(asked): Query<AuditSearch>,
 ) -> ApiResult<SortedJson<AuditPageJson>> {
     let query = query_of(asked)?;
+    if let Some(bucket) = &query.bucket {
+        caller
+            .source
+            .audit(|record| record.detail = format!("in the bucket {bucket:.64}"));
+    }
     let page = search::search(&app.backend, &caller, &query).await?;
     Ok(SortedJson(AuditPageJson {
         status: Success::Success,

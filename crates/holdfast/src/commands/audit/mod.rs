@@ -33,7 +33,7 @@ pub struct AuditArgs {
 
 #[derive(Subcommand, Debug)]
 enum AuditCommand {
-    /// Record on all nodes and gateways. Run again, it replaces all options
+    /// Record on all nodes and gateways. Run again, it replaces all options except --keep
     Enable {
         /// Also send the records to this private bucket, as JSON lines
         #[arg(long, value_parser = bucket_name)]
@@ -44,7 +44,7 @@ enum AuditCommand {
         /// Also send the records to this webhook of `holdfast webhook set`
         #[arg(long, value_name = "NAME", conflicts_with = "bucket")]
         webhook: Option<String>,
-        /// How long the cluster keeps records for searches [default: 30d]
+        /// How long the cluster keeps records for searches [default: as before, and 30d at first]
         #[arg(long, value_name = "DAYS", value_parser = days)]
         keep: Option<u32>,
         /// Leave out reads and listings, unless they are refused

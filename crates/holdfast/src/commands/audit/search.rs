@@ -116,6 +116,7 @@ fn line(record: &AuditRecordJson) -> String {
         401 | 403 => "refused",
         499 => "aborted",
         400.. => "failed",
+        _ if record.operation == "DeliveryFailed" => "failed",
         _ => "ok",
     };
     let target = match (&record.bucket, &record.key) {
