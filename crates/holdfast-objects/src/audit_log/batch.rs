@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn batches_are_short_and_list_newest_first() {
-        let times = [3 * SPAN_US_MAX, 7, 7 + SPAN_US_MAX, 8 + SPAN_US_MAX];
+        // The queue is ordered only by milliseconds.
+        let times = [3 * SPAN_US_MAX, 7, 7 + SPAN_US_MAX, 1_007 + SPAN_US_MAX];
         let batches = SealedBatch::all_of(times.map(|at_us| (at_us, AuditRecord::default())).into(), "n");
         assert_eq!(batches.iter().map(|batch| batch.count).collect::<Vec<_>>(), [2, 1, 1]);
         assert!(batches.is_sorted_by(|older, newer| older.name.key() > newer.name.key()));
