@@ -178,7 +178,11 @@ fn valid_session(authenticator: &RestAuthenticator, head: &Parts) -> Result<Sess
 }
 
 /// The client with these credentials. `None` if they are wrong.
-async fn verified(authenticator: &RestAuthenticator, head: &Parts, given: &Credentials) -> Result<Option<Caller>, Problem> {
+async fn verified(
+    authenticator: &RestAuthenticator,
+    head: &Parts,
+    given: &Credentials,
+) -> Result<Option<Caller>, Problem> {
     // No policy applies to signing in, so the source of the request does not matter.
     let source = RequestSource::default();
     if !given.admin_token.is_empty() {

@@ -48,7 +48,9 @@ use http::{HeaderMap, Method, Request, Response, Uri};
 use http_body::Body as _;
 use hyper::body::Incoming;
 
-use crate::http::{AccessLogEntry, ApiConfig, AuditedRequest, ConnectionInfo, MeteredBody, OtherPort, RequestBody, answer_costly};
+use crate::http::{
+    AccessLogEntry, ApiConfig, AuditedRequest, ConnectionInfo, MeteredBody, OtherPort, RequestBody, answer_costly,
+};
 use admission::{Arrival, ParsedRequest, stranger};
 use dispatch::Call;
 use memory_budget::MemoryBudget;
@@ -148,7 +150,8 @@ impl S3App {
             }
         };
         let mut response = answer.unwrap_or_else(|error| {
-            log.note().audit(|record| error.code.name().clone_into(&mut record.error));
+            log.note()
+                .audit(|record| error.code.name().clone_into(&mut record.error));
             let response = match website {
                 Some(_) => error_page(&error, log.request_id()),
                 None => response::error(&error, log.path(), log.request_id()),

@@ -38,7 +38,10 @@ impl S3App {
         }
         let answer = self.try_sts(head, source, body, log).await;
         answer
-            .inspect_err(|error| log.note().audit(|record| error.code.name().clone_into(&mut record.error)))
+            .inspect_err(|error| {
+                log.note()
+                    .audit(|record| error.code.name().clone_into(&mut record.error))
+            })
             .unwrap_or_else(|error| response::error(&error, log.request_id()))
             .map(Body::from)
     }

@@ -37,7 +37,10 @@ impl RecordRef<'_> {
             ImportedValue::Marker { headers } => ("DeleteObject", &headers[..]),
             ImportedValue::Deletion => ("DeleteObject", &[][..]),
         };
-        let name = stored_name(version, headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let name = stored_name(
+            version,
+            headers.iter().map(|(name, value)| (name.as_str(), value.as_str())),
+        );
         let imported = PutValue::Imported(Box::new(ImportedVersion {
             version,
             tick,
@@ -57,7 +60,11 @@ impl RecordRef<'_> {
         };
         self.backend.audit_job(Some(self.bucket), None, || AuditRecord {
             key: self.key.to_owned(),
-            version: if is_shown(self.bucket, version) { version.to_string() } else { String::new() },
+            version: if is_shown(self.bucket, version) {
+                version.to_string()
+            } else {
+                String::new()
+            },
             ..AuditRecord::of_job(job, operation)
         });
     }

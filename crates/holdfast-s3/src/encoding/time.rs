@@ -35,7 +35,10 @@ pub fn iso_date_us(unix_us: u64) -> String {
 /// Unix microseconds of a time in ISO 8601.
 #[must_use]
 pub fn parse_iso_date_us(text: &str) -> Option<u64> {
-    let exact = text.parse().ok().map(|time: Timestamp| time.as_microsecond().max(0).unsigned_abs());
+    let exact = text
+        .parse()
+        .ok()
+        .map(|time: Timestamp| time.as_microsecond().max(0).unsigned_abs());
     exact.or_else(|| Some(parse_iso_date_ms(text)? * 1_000))
 }
 

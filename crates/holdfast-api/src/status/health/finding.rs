@@ -1,7 +1,9 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
 
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::server::conditions::{AUDIT_DROPPED, AUDIT_FAILING, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND};
+use holdfast_objects::server::conditions::{
+    AUDIT_DROPPED, AUDIT_FAILING, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
+};
 
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -301,7 +303,9 @@ impl FindingKind {
                  of each bucket"
             }
             Self::AuditFailing => "repair the target, or choose another with `holdfast audit enable`",
-            Self::AuditDropped => "slow down or block the named client, or repair the target of the bucket's access log",
+            Self::AuditDropped => {
+                "slow down or block the named client, or repair the target of the bucket's access log"
+            }
             Self::ReplicationBehind => {
                 "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
             }

@@ -137,7 +137,10 @@ impl Planner<'_> {
             );
         }
         if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
-            plan.omit("logging", "its access logging: turn it on here with PutBucketLogging, once its target exists");
+            plan.omit(
+                "logging",
+                "its access logging: turn it on here with PutBucketLogging, once its target exists",
+            );
         }
         let uploads = self
             .source
