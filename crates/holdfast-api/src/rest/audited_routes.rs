@@ -96,7 +96,8 @@ impl AuditedRoute {
                 _ => return None,
             }
         }
-        given.all(str::is_empty).then_some(subject)
+        // One slash may follow. A second one is an object's key.
+        matches!((given.next(), given.next()), (None | Some(""), None)).then_some(subject)
     }
 }
 

@@ -309,7 +309,7 @@ fn a_user_quota_covers_new_and_given_buckets() {
     assert_eq!(
         team.read("/v1/users").json()["users"],
         json!([{
-            "name": "team", "buckets": 2, "buckets_max": 2, "objects": 2, "bytes": 100,
+            "name": "team", "buckets": 2, "buckets_max": 2, "keys_max": 20, "objects": 2, "bytes": 100,
             "quota": {"bytes": 100, "objects": null, "buckets": 2},
         }])
     );
