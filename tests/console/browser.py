@@ -19,6 +19,8 @@ PICTURES = os.environ.get("HOLDFAST_PICTURES")
 SOURCES = os.environ.get("HOLDFAST_CONSOLE_SOURCES")
 
 SIZES = {"wide": {"width": 1280, "height": 800}, "narrow": {"width": 360, "height": 740}}
+# Each task is done once on each of these.
+SCREENS = [("wide", "light"), ("narrow", "dark")]
 
 # Rules of WCAG 2.2 AA and what axe recommends beside them.
 AXE = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]}

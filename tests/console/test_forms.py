@@ -17,11 +17,11 @@ pytestmark = [pytest.mark.soak, pytest.mark.needs("chromium"), pytest.mark.clust
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
-@pytest.fixture
-def page(cluster, pytestconfig, monkeypatch):
+@pytest.fixture(params=browser.SCREENS, ids="-".join)
+def page(request, cluster, pytestconfig, monkeypatch):
     monkeypatch.setattr(browser, "PICTURES", pytestconfig.getoption("pictures"))
     expect.set_options(timeout=30_000)
-    with browser.browser() as opened, opened.page(cluster.rest_endpoints[0]) as signed_in:
+    with browser.browser() as opened, opened.page(cluster.rest_endpoints[0], *request.param) as signed_in:
         signed_in.set_default_timeout(30_000)
         browser.sign_in(signed_in, cluster.environment["AWS_ACCESS_KEY_ID"], cluster.environment["AWS_SECRET_ACCESS_KEY"])
         yield signed_in

@@ -7,6 +7,7 @@ import json
 import re
 import urllib.request
 from datetime import UTC, datetime, timedelta, timezone
+from itertools import product
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -33,12 +34,12 @@ def s3(cluster):
     return client
 
 
-@pytest.fixture
-def page(cluster, pytestconfig, monkeypatch):
+@pytest.fixture(params=browser.SCREENS, ids="-".join)
+def page(request, cluster, pytestconfig, monkeypatch):
     monkeypatch.setenv("TZ", ZONE_NAME)
     monkeypatch.setattr(browser, "PICTURES", pytestconfig.getoption("pictures"))
     expect.set_options(timeout=15_000)
-    with browser.browser() as opened, opened.page(cluster.rest_endpoints[0]) as signed_in:
+    with browser.browser() as opened, opened.page(cluster.rest_endpoints[0], *request.param) as signed_in:
         browser.sign_in(signed_in, cluster.environment["AWS_ACCESS_KEY_ID"], cluster.environment["AWS_SECRET_ACCESS_KEY"])
         yield signed_in
         opened.assert_no_complaints()
@@ -49,7 +50,9 @@ def inspect(page, name):
     assert page.locator("main img[src=x], main i:not(.meter i), main script").count() == 0
     for dismiss in page.get_by_label("Dismiss").element_handles():
         dismiss.evaluate("button => button.click()")
-    for size, theme in (("narrow", "light"), ("narrow", "dark"), ("wide", "dark"), ("wide", "light")):
+    own = ("wide", "light") if page.viewport_size == browser.SIZES["wide"] else ("narrow", "dark")
+    # The test goes on with the last of these.
+    for size, theme in sorted(product(browser.SIZES, ("light", "dark")), key=lambda screen: screen == own):
         page.set_viewport_size(browser.SIZES[size])
         page.emulate_media(color_scheme=theme)
         browser.picture(page, f"{name}-{size}-{theme}", full=size == "narrow")
