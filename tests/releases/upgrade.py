@@ -194,7 +194,7 @@ def load_leaves_out_old_nodes(upgraded: int) -> None:
     """An old node would list the bucket of the history, so none may be stored."""
     for api in APIS[:upgraded]:
         until(lambda api=api: len(api.json("GET", "/v1/top")["silent"]) == NODES - upgraded)
-        assert api.json("GET", "/v1/overview")["objects"] > 0
+        assert api.json("GET", "/v1/overview")["stored"]["objects"] > 0
     assert b"_usage" not in APIS[NODES - 1].ask("GET", "/v1/buckets")[2]
 
 
