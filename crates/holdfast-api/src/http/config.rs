@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_objects::backend::BackendConfig;
 use holdfast_s3::website::WebsiteHosts;
 
-use super::TrustedProxies;
+use super::{HostDisks, TrustedProxies};
 
 /// Configuration of the API servers.
 #[derive(Clone, Debug)]
@@ -48,6 +48,8 @@ pub struct ApiConfig {
     pub lifecycle_day_ms: u64,
     /// The length of a day in the usage history. Only tests shorten it.
     pub usage_day_ms: u64,
+    /// The data directories of this host, for the status of the cluster.
+    pub disks: HostDisks,
     /// Limits for clients.
     pub limits: ApiLimits,
 }
@@ -141,6 +143,7 @@ impl Default for ApiConfig {
             session_key: None,
             presigned_v2: true,
             tls: None,
+            disks: HostDisks::default(),
             limits: ApiLimits::default(),
         }
     }
