@@ -79,7 +79,7 @@ pub enum LayoutRefusal {
     IsDown(NodeId),
     /// A member that should be removed is up, and can be drained instead.
     IsUp(NodeId),
-    /// This member runs a release whose layout never changes.
+    /// This member runs a release that could not read the next layout, or its release is unknown.
     NeedsUpgrade(NodeId),
     /// A majority can vote, so there is no reason to force a layout.
     HasMajority,
@@ -134,6 +134,16 @@ impl Layout {
             return Err(LayoutRefusal::TooLarge);
         }
         Ok(next)
+    }
+
+    /// The change after which members are disks (rules K5, K6). `None`: they are already.
+    #[must_use]
+    pub fn change_to_disks(&self) -> Option<LayoutChange> {
+        (!self.settings.members_are_disks).then(|| LayoutChange {
+            based_on: Some(self.stamp),
+            edits: alloc::vec![LayoutEdit::Tune(self.settings.for_disks())],
+            ..LayoutChange::default()
+        })
     }
 
     /// The partitions in which these members may hold the only copies of a write.
@@ -260,7 +270,14 @@ impl Layout {
                 }
                 self.lists.clone_from(&old.lists);
             }
-            LayoutEdit::Tune(settings) => self.settings = *settings,
+            LayoutEdit::Tune(settings) => {
+                let members_are_disks = self.settings.members_are_disks || settings.members_are_disks;
+                self.settings = LayoutSettings {
+                    members_are_disks,
+                    is_throttle_per_member: members_are_disks && settings.is_throttle_per_member,
+                    ..*settings
+                };
+            }
         }
         Ok(())
     }

@@ -10,7 +10,7 @@
 //!
 //! | field | bytes |
 //! |---|---|
-//! | format version, 1 | 1 |
+//! | format version: 1, or 3 if the members are disks | 1 |
 //! | optimiser version, 1 | 1 |
 //! | era | 4 |
 //! | epoch | 8 |
@@ -38,6 +38,8 @@ use crate::types::ids::NodeId;
 const FORMAT_VERSION: u8 = 1;
 /// The version for all layouts after the first.
 const STORED_LISTS_VERSION: u8 = 2;
+/// The version of a founding layout whose members are disks. It is of format level 5.
+const DISKS_VERSION: u8 = 3;
 
 /// Partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -86,10 +88,10 @@ impl Layout {
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Encoder::with_capacity(64 * (self.members.len() + 1));
         let is_founding = self.stamp == LayoutStamp::FOUNDING;
-        to.raw(if is_founding {
-            &[FORMAT_VERSION, optimise::VERSION]
-        } else {
-            &[STORED_LISTS_VERSION]
+        to.raw(match (is_founding, self.settings.members_are_disks) {
+            (true, false) => &[FORMAT_VERSION, optimise::VERSION],
+            (true, true) => &[DISKS_VERSION, optimise::VERSION],
+            (false, _) => &[STORED_LISTS_VERSION],
         });
         to.u32(self.era());
         to.u64(self.epoch());
@@ -111,7 +113,7 @@ impl Layout {
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
         let version = from.u8()?;
-        let is_founding = version == FORMAT_VERSION;
+        let is_founding = matches!(version, FORMAT_VERSION | DISKS_VERSION);
         if !is_founding && version != STORED_LISTS_VERSION {
             return Err(DecodeError::UnknownVersion {
                 what: "layout",
@@ -137,6 +139,9 @@ impl Layout {
             layout.read_stored_lists(&mut from)?;
             from.finish()?;
             return Ok(layout);
+        }
+        if version == DISKS_VERSION {
+            layout.settings = layout.settings.for_disks();
         }
         let digest: [u8; 32] = from.array()?;
         from.finish()?;

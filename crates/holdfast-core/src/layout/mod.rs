@@ -68,6 +68,37 @@ pub struct LayoutSettings {
     pub move_bytes_per_s: u64,
     /// The autopilot replaces a member that has been dead for this long. 0: never.
     pub replace_after_ms: u64,
+    /// A host may have a member for each of its disks, so the copies of a write count by host (rule K6).
+    /// Once set, it stays set.
+    pub members_are_disks: bool,
+    /// The throttle applies to each member instead of each host. This holds where members are disks, until an
+    /// operator sets a throttle (rule K5).
+    pub is_throttle_per_member: bool,
+}
+
+impl LayoutSettings {
+    /// These settings, once members are disks. A throttle other than the default is an operator's.
+    #[must_use]
+    pub fn for_disks(self) -> Self {
+        if self.members_are_disks {
+            return self;
+        }
+        Self {
+            members_are_disks: true,
+            is_throttle_per_member: self.move_bytes_per_s == Self::default().move_bytes_per_s,
+            ..self
+        }
+    }
+
+    /// These settings with an operator's throttle, which applies to each host.
+    #[must_use]
+    pub const fn with_throttle(self, move_bytes_per_s: u64) -> Self {
+        Self {
+            move_bytes_per_s,
+            is_throttle_per_member: false,
+            ..self
+        }
+    }
 }
 
 impl Default for LayoutSettings {
@@ -75,6 +106,8 @@ impl Default for LayoutSettings {
         Self {
             move_bytes_per_s: 64 << 20,
             replace_after_ms: 3_600_000,
+            members_are_disks: false,
+            is_throttle_per_member: false,
         }
     }
 }
@@ -139,6 +172,19 @@ impl Layout {
         let mut layout = Self::without_lists(LayoutStamp::FOUNDING, members, partition_bits);
         layout.compute_lists();
         layout
+    }
+
+    /// The layout of a new cluster whose members are disks.
+    ///
+    /// # Panics
+    ///
+    /// As [`Layout::new`].
+    #[must_use]
+    pub fn of_disks(members: Vec<Member>, partition_bits: u8) -> Self {
+        Self {
+            settings: LayoutSettings::default().for_disks(),
+            ..Self::new(members, partition_bits)
+        }
     }
 
     fn without_lists(stamp: LayoutStamp, members: Vec<Member>, partition_bits: u8) -> Self {
@@ -240,13 +286,15 @@ impl Layout {
     }
 
     /// How long the throttle makes a member take to send these bytes, or to receive them, in microseconds.
-    /// The members of one host share its link and its processors, and so they share its throttle.
+    /// The members of one host share its link and its processors, and so they share its throttle, unless
+    /// each has its own (rule K5).
     #[must_use]
     pub fn move_us(&self, node: NodeId, bytes: u64) -> u64 {
         let host = self.member(node).map(|member| &member.host);
         let moves_data = |id| matches!(self.role(id), Some(MemberRole::Serving | MemberRole::Leaving));
         let on_host = self.members.iter().filter(|other| Some(&other.host) == host);
-        let sharing = on_host.filter(|other| moves_data(other.id)).count().max(1);
+        let shares = |other: &&Member| moves_data(other.id) && !self.settings.is_throttle_per_member;
+        let sharing = on_host.filter(shares).count().max(1);
         let time_us =
             (u128::from(bytes) * 1_000_000 * sharing as u128).checked_div(self.settings.move_bytes_per_s.into());
         time_us.unwrap_or(0).try_into().unwrap_or(u64::MAX)

@@ -18,9 +18,11 @@ const ROLES: [MemberRole; 4] = [
     MemberRole::Gone,
 ];
 
-/// The bits of the byte that says what is under way.
+/// The bits of the layout's state. The last two are of format level 5.
 const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
+const MEMBERS_ARE_DISKS: u8 = 4;
+const THROTTLE_PER_MEMBER: u8 = 8;
 
 const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
     what: "preference list",
@@ -36,7 +38,10 @@ impl Layout {
         to.u64(self.settings.replace_after_ms);
         write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
         write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
-        to.u8(u8::from(self.is_joint()) * JOINT + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS);
+        to.u8(u8::from(self.is_joint()) * JOINT
+            + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
+            + u8::from(self.settings.members_are_disks) * MEMBERS_ARE_DISKS
+            + u8::from(self.settings.is_throttle_per_member) * THROTTLE_PER_MEMBER);
         if let Some(moving) = self.moving {
             to.u8(moving.removed);
         }
@@ -67,15 +72,19 @@ impl Layout {
             .into_iter()
             .map(|(bucket, [n])| (bucket, n))
             .collect();
-        let under_way = from.u8()?;
-        if under_way > JOINT | MOVING_CHUNKS {
-            let (what, tag) = ("state of a layout", under_way);
+        let state = from.u8()?;
+        self.settings.members_are_disks = state & MEMBERS_ARE_DISKS != 0;
+        self.settings.is_throttle_per_member = state & THROTTLE_PER_MEMBER != 0;
+        if state > JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER
+            || (self.settings.is_throttle_per_member && !self.settings.members_are_disks)
+        {
+            let (what, tag) = ("state of a layout", state);
             return Err(DecodeError::BadTag { what, tag }.into());
         }
-        if under_way & MOVING_CHUNKS != 0 {
+        if state & MOVING_CHUNKS != 0 {
             self.moving = Some(MovingChunks { removed: from.u8()? });
         }
-        if under_way & JOINT != 0 {
+        if state & JOINT != 0 {
             let (gives_up, members) = (from.flag("giving up")?, read_members(from)?);
             let lists = self.read_lists(from, &members)?;
             self.old = Some(OldHomes {

@@ -1,11 +1,12 @@
 //! Checks a change against what this node knows of the members now. A preview ends here.
 
-use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
+use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::quorum::majority;
+use crate::wire::DISKS_LEVEL;
 
 /// The layout that a change would give.
 pub(crate) fn plan(
@@ -43,5 +44,14 @@ pub(crate) fn plan(
             _ => {}
         }
     }
-    layout.changed(change, &registry.quorums(layout))
+    let next = layout.changed(change, &registry.quorums(layout))?;
+    if next.settings().members_are_disks && !layout.settings().members_are_disks {
+        // An older member that is down could never return, so it counts as well.
+        let mut staying =
+            (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
+        if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, DISKS_LEVEL)) {
+            return Err(LayoutRefusal::NeedsUpgrade(older));
+        }
+    }
+    Ok(next)
 }

@@ -57,6 +57,12 @@ impl Membership {
             .is_some_and(|facts| facts.format_level < LAYOUTS_LEVEL)
     }
 
+    /// Whether gossip says that a member has this format level, or a later one.
+    pub(crate) fn is_known_to_have(&self, node: NodeId, level: u16) -> bool {
+        let facts = self.gossip.facts_of(node);
+        node == self.me || facts.is_some_and(|facts| facts.format_level >= level)
+    }
+
     /// Whether a member can be used. This node itself always can.
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         node == self.me || (self.connected.contains(&node) && !self.gossip.is_down(node))

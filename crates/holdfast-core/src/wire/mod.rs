@@ -24,6 +24,9 @@ pub const FORMAT_LEVEL: u16 = VERSIONS_LEVEL;
 /// The first level with versions, locks and amendments (rule V12).
 pub const VERSIONS_LEVEL: u16 = 5;
 
+/// The level from which a member reads a layout whose members are disks (rules K5, K6).
+pub const DISKS_LEVEL: u16 = VERSIONS_LEVEL;
+
 /// The level of release 0.3.0, which enforces settings that older members would ignore or misread.
 pub const SHARING_LEVEL: u16 = 4;
 

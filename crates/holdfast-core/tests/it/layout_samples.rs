@@ -32,6 +32,7 @@ pub fn settled() -> Arc<Layout> {
     edits.push(LayoutEdit::Tune(LayoutSettings {
         move_bytes_per_s: 0x0a0b,
         replace_after_ms: 0x0c0d,
+        ..LayoutSettings::default()
     }));
     let change = LayoutChange {
         edits,

@@ -83,6 +83,13 @@ impl ClusterSpec {
         })
     }
 
+    /// The same new cluster, whose members are disks (rules K5, K6).
+    #[must_use]
+    pub fn of_disks(self) -> Self {
+        let layout = Layout::of_disks(self.layout.members().to_vec(), self.layout.partition_bits());
+        Self { layout, ..self }
+    }
+
     /// The bytes for the founding payload and the identity directory.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

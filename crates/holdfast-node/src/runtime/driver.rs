@@ -221,7 +221,7 @@ impl Inner {
             // `feed` reads the rows. A node that stops needs none.
             Effect::Load(..) => {}
             // `feed` has published it, and `members::changes::follow` does the rest.
-            Effect::LayoutChanged(_) => {}
+            Effect::LayoutChanged(_) => self.disconnect_older_members(),
             // `feed` has published the new registry.
             Effect::RegistryChanged(_) => {
                 self.disconnect_older_members();

@@ -101,6 +101,7 @@ impl World {
         let settings = LayoutSettings {
             move_bytes_per_s: *rng.pick(&[0, 50_000, 1 << 20]),
             replace_after_ms: if plan.has_autopilot { REPLACE_AFTER_MS } else { 0 },
+            ..LayoutSettings::default()
         };
         if plan.has_autopilot && layout.settings().replace_after_ms != REPLACE_AFTER_MS {
             return Some((Situation::Updates, vec![Tune(settings)]));

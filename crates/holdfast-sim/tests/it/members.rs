@@ -333,6 +333,7 @@ fn throttle(cluster: &mut SmallCluster, move_bytes_per_s: u64, autopilot_minutes
     let settings = LayoutSettings {
         move_bytes_per_s,
         replace_after_ms: autopilot_minutes * MINUTE_MS,
+        ..LayoutSettings::default()
     };
     cluster.change(0, edits(&[Tune(settings)])).expect("chosen");
 }

@@ -84,7 +84,7 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
         ),
         LayoutRefusal::NeedsUpgrade(node) => unavailable(
             "needs_upgrade",
-            &format!("{} runs a release that cannot change members", name(node)),
+            &format!("{} is not known to run a release that can make this change", name(node)),
             "upgrade all nodes, then try again",
         ),
         LayoutRefusal::HasMajority => conflict(

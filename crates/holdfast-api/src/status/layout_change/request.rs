@@ -129,10 +129,10 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
     if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() {
         let now = layout.settings();
         edits.push(LayoutEdit::Tune(LayoutSettings {
-            move_bytes_per_s: request.move_bytes_per_s.unwrap_or(now.move_bytes_per_s),
             replace_after_ms: request
                 .replace_after_s
                 .map_or(now.replace_after_ms, |seconds| u64::from(seconds) * 1_000),
+            ..request.move_bytes_per_s.map_or(now, |rate| now.with_throttle(rate))
         }));
     }
     Ok(edits)

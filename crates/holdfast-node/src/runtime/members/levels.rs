@@ -3,7 +3,8 @@
 //! A store raises its format with the first row that an earlier release would misread. The row of the first bucket
 //! with versions is one, and it reaches every member.
 //!
-//! **Invariant**: a node whose store is raised has no session with an older member, and admits none.
+//! **Invariant**: a node whose store is raised has no session with an older member, and admits none. The same holds
+//! for a node whose layout says that members are disks (rule K6).
 //!
 //! **Weak**: what members were last seen to run is kept only in memory. If all nodes restart while one is down, the
 //! first use of versions must wait for that one.
@@ -12,10 +13,10 @@ use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
-use holdfast_core::wire::VERSIONS_LEVEL;
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::{RECORD_VERSION, record_in_row};
 use holdfast_core::wire::format::rows::decode_entry;
+use holdfast_core::wire::{DISKS_LEVEL, VERSIONS_LEVEL};
 
 use crate::runtime::{Inner, RunningNode};
 
@@ -93,19 +94,22 @@ impl Inner {
     pub(in crate::runtime) fn member_level_min(&self) -> u16 {
         if self.engine.has_newest_format() {
             VERSIONS_LEVEL
+        } else if self.layout().settings().members_are_disks {
+            DISKS_LEVEL
         } else {
             1
         }
     }
 
     /// Ends the sessions with older members. There are some if a member went back to an earlier release while it was
-    /// cut off from the node that allowed the first use of versions.
+    /// cut off from the node that allowed the first use of versions, or made the members disks.
     pub(in crate::runtime) fn disconnect_older_members(&self) {
-        let Some(peers) = self.peers.get().filter(|_| self.engine.has_newest_format()) else {
+        let level_min = self.member_level_min();
+        let Some(peers) = self.peers.get().filter(|_| level_min > 1) else {
             return;
         };
         for member in self.layout().members() {
-            if peers.is_up(member.id) && self.leases.level_of(member.id) < Some(VERSIONS_LEVEL) {
+            if peers.is_up(member.id) && self.leases.level_of(member.id) < Some(level_min) {
                 peers.disconnect(member.id);
             }
         }
