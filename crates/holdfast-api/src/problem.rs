@@ -116,7 +116,7 @@ impl Problem {
         // A failed condition is final, whatever the outcome of earlier attempts was (rule C8).
         let is_unknown = error.state == StateChange::Unknown && !matches!(error.fault, WriteFault::Unmet(_));
         let mut problem = Self::of_write_fault(&error.fault);
-        if let WriteFault::Unavailable { down, .. } = &error.fault {
+        if let WriteFault::Unavailable { down, .. } | WriteFault::TooFewHosts { down, .. } = &error.fault {
             problem.down = down.iter().map(ToString::to_string).collect();
         }
         if is_unknown && error.fault == WriteFault::Contended {
@@ -138,6 +138,11 @@ impl Problem {
             WriteFault::Unavailable { needed, reached, .. } => unavailable(
                 "unavailable",
                 &format!("too few replicas can be reached: {reached} of {needed} needed"),
+                SEE_NODES,
+            ),
+            WriteFault::TooFewHosts { needed, reached, .. } => unavailable(
+                "unavailable",
+                &format!("too few hosts can be reached: {reached} of {needed} needed; copies on one host count once"),
                 SEE_NODES,
             ),
             WriteFault::TimedOut { needed, synced } => unavailable(

@@ -5,20 +5,29 @@
 //! another one leaves. *Fullest* is the load of the fullest node after that, against the mean; zones
 //! of unequal size raise it. *Least* is the load of the node that joins or leaves. *Time* is that of
 //! the slower change.
+//!
+//! With the argument `disks`, the members are equal disks, twelve to a host, and one of them is removed.
+//! *Sources* are the disks that share a partition with it, and *targets* those that take its partitions.
+//! *Size* is that of the encoded joint layout.
 #![expect(clippy::disallowed_types, reason = "a measurement needs a clock")]
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use holdfast_core::layout::rebalance::rebalance;
-use holdfast_core::layout::{Layout, Member};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member};
 use holdfast_core::types::ids::{NodeId, Partition};
 
 const PARTITION_BITS: u8 = 10;
 const N: usize = 3;
+const DISKS_PER_HOST: usize = 12;
 
 type Lists = Vec<Vec<NodeId>>;
 
 fn main() {
+    if std::env::args().any(|argument| argument == "disks") {
+        return print_disks();
+    }
     println!("| nodes | zones | fullest / mean | join: moved / least | leave: moved / least | time, ms |");
     println!("|--:|--:|--:|--:|--:|--:|");
     for nodes in [3, 5, 20, 100, 255, 1_000] {
@@ -55,6 +64,61 @@ fn print_row(nodes: usize, zones: usize) {
         moved(&grown, &shrunk),
         load(&grown, &left),
         join_time.max(leave_time).as_millis(),
+    );
+}
+
+fn print_disks() {
+    println!("| disks | partitions | fullest / mean | sources | targets | size, KiB | founding, ms | removal, ms |");
+    println!("|--:|--:|--:|--:|--:|--:|--:|--:|");
+    for disks in [12, 48, 96, 252, 1_008] {
+        for partition_bits in [PARTITION_BITS, 12, 14] {
+            if partition_bits == PARTITION_BITS || disks >= 252 {
+                print_disks_row(disks, partition_bits);
+            }
+        }
+    }
+}
+
+fn print_disks_row(disks: usize, partition_bits: u8) {
+    let disk = |index: usize| Member {
+        id: NodeId(index as u64),
+        name: format!("host-{}-d{}", index / DISKS_PER_HOST, index % DISKS_PER_HOST),
+        zone: String::new(),
+        host: format!("host-{}", index / DISKS_PER_HOST),
+        capacity_bytes: 1 << 40,
+    };
+    let mut members: Vec<Member> = (0..disks).map(disk).collect();
+    let begun = Instant::now();
+    let layout = Layout::new(members.clone(), partition_bits);
+    let founding_time = begun.elapsed();
+    let list = |partition| layout.preference_list(partition).collect();
+    let founded: Lists = layout.partitions().map(list).collect();
+    let fullest = members.iter().map(|member| load(&founded, member)).max().unwrap_or(0);
+
+    let dead = members.remove(0).id;
+    let (shrunk, removal_time) = timed(&founded, &members);
+    let (mut sources, mut targets) = (BTreeSet::<NodeId>::new(), BTreeSet::<NodeId>::new());
+    for (old, new) in founded.iter().zip(&shrunk).filter(|(old, _)| old[..N].contains(&dead)) {
+        sources.extend(old[..N].iter().filter(|id| **id != dead));
+        targets.extend(new[..N].iter().filter(|id| !old[..N].contains(id)));
+    }
+    let removal = LayoutChange {
+        edits: vec![LayoutEdit::Remove(dead)],
+        ..LayoutChange::default()
+    };
+    let joint = layout.changed(&removal, &BTreeSet::new());
+    println!(
+        "| {disks} | {} | {:.2} | {} | {} | {} | {} | {} |",
+        founded.len(),
+        (fullest * disks) as f64 / (N * founded.len()) as f64,
+        sources.len(),
+        targets.len(),
+        joint.map_or_else(
+            |_| "refused".to_owned(),
+            |joint| (joint.encode().len() >> 10).to_string()
+        ),
+        founding_time.as_millis(),
+        removal_time.as_millis(),
     );
 }
 

@@ -3,13 +3,15 @@
 //! They are the next members of the preference list that are up, one for each missing home while
 //! there are enough. So readers that see the same nodes up ask the same stand-ins. If there are too
 //! few, a stand-in takes several homes, so that no missing home is without a hint while any member
-//! can be reached.
+//! can be reached. Where members are disks, those come first that add a host to the quorum (rule K6).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::layout::Layout;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Partition};
+use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote};
 use crate::wire::request::{ClientRequest, Request};
 
@@ -30,7 +32,7 @@ impl StandIns {
     pub(crate) fn of<'a>(step: &impl Step<'a>, partition: Partition, tally: &mut Tally, own: &[NodeId]) -> Self {
         let mut stand_ins = Self::default();
         for home in own {
-            tally.seat(*home, step.me());
+            seat_stand_in(step, tally, *home, step.me());
             stand_ins.owes.entry(step.me()).or_default().push(*home);
         }
         let down = tally.vacant(Vote::Down);
@@ -49,10 +51,11 @@ impl StandIns {
     ) -> Vec<NodeId> {
         let mut changed = Vec::new();
         for home in homes {
-            let Some(node) = self.choose(step, partition, tally) else {
+            let ranking = HostRanking::new(step, tally, *home);
+            let Some(node) = self.choose(step, partition, tally, &ranking) else {
                 return changed;
             };
-            tally.seat(*home, node);
+            seat_stand_in(step, tally, *home, node);
             self.owes.entry(node).or_default().push(*home);
             if !changed.contains(&node) {
                 changed.push(node);
@@ -72,9 +75,15 @@ impl StandIns {
         self.owes.get(&node).cloned().unwrap_or_default()
     }
 
-    /// The member to take next: a responsive one if there is any, and of these the one that stands
-    /// in for the fewest homes.
-    fn choose<'a>(&self, step: &impl Step<'a>, partition: Partition, tally: &Tally) -> Option<NodeId> {
+    /// The member to take next: one whose host counts, then a responsive one, and of these the one that
+    /// stands in for the fewest homes.
+    fn choose<'a>(
+        &self,
+        step: &impl Step<'a>,
+        partition: Partition,
+        tally: &Tally,
+        ranking: &HostRanking<'_>,
+    ) -> Option<NodeId> {
         let homes: Vec<NodeId> = tally.homes().collect();
         let usable = |node: &NodeId| {
             let failed = matches!(tally.get(*node), Some(Vote::No | Vote::Down));
@@ -83,9 +92,94 @@ impl StandIns {
         let members = step.layout().preference_list(partition).filter(usable);
         members.min_by_key(|node| {
             let owes = self.owes.get(node).map_or(0, Vec::len);
-            (step.is_unresponsive(*node), owes)
+            let (clashes, choice) = ranking.of(*node);
+            (clashes, step.is_unresponsive(*node), choice, owes)
         })
     }
+}
+
+/// The host of a member, if hosts count.
+fn host_of(layout: &Layout, node: NodeId) -> Option<&str> {
+    let member = layout.settings().members_are_disks.then(|| layout.member(node))??;
+    Some(&member.host)
+}
+
+fn locate<'a>(step: &impl Step<'a>, tally: &mut Tally) {
+    let layout = step.layout();
+    if layout.settings().members_are_disks && !step.is_planted(Planted::StandInOnCountedHost) {
+        tally.locate(|node| host_of(layout, node));
+    }
+}
+
+/// Notes in the tally that a node is asked in place of a home, and on which host it is.
+pub(crate) fn seat_stand_in<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeId) {
+    tally.seat(home, node);
+    locate(step, tally);
+}
+
+/// Ranks the possible stand-ins of one home by their hosts (rule K6).
+pub(crate) struct HostRanking<'a> {
+    layout: &'a Layout,
+    own: Option<&'a str>,
+    /// The hosts that other copies occupy. `None`: hosts do not matter.
+    occupied: Option<Vec<Option<&'a str>>>,
+    of_homes: Vec<Option<&'a str>>,
+    /// The home was asked and is silent, which may be true of its whole host.
+    is_slow: bool,
+    /// The quorum needs a copy for every home, so none can spare its host.
+    needs_all: bool,
+}
+
+impl<'a> HostRanking<'a> {
+    pub(crate) fn new(step: &impl Step<'a>, tally: &mut Tally, home: NodeId) -> Self {
+        locate(step, tally);
+        let layout = step.layout();
+        let hosts = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| host_of(layout, node)).collect();
+        Self {
+            layout,
+            own: host_of(layout, home),
+            occupied: tally.occupied_beside(home).map(hosts),
+            of_homes: hosts(tally.homes().collect()),
+            is_slow: tally.get(home) == Some(Vote::Asked),
+            needs_all: tally.needed() == tally.homes().len(),
+        }
+    }
+
+    /// In how many sets of homes the node's copy would add no host, and which choice its host is. Lower is better.
+    /// The home's own host is the first choice, which leaves the hosts without a home to homes whose host is away.
+    pub(crate) fn of(&self, node: NodeId) -> (usize, u8) {
+        let Some(occupied) = &self.occupied else { return (0, 0) };
+        let host = host_of(self.layout, node);
+        if host == self.own {
+            return (0, if self.is_slow { 2 } else { 0 });
+        }
+        let clashes = occupied.iter().filter(|other| **other == host).count();
+        if self.of_homes.contains(&host) {
+            (clashes + usize::from(self.needs_all), 3)
+        } else {
+            (clashes, 1)
+        }
+    }
+}
+
+/// The home for which a coordinator stands in that is no home itself: the first one that is down, or else the
+/// first one. Where hosts count, a home on its own host comes first, and then one whose whole host is away. The
+/// copy of a member that is not serving does not count, because it may leave at once.
+pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Option<NodeId> {
+    let (layout, me) = (step.layout(), step.me());
+    if tally.get(me).is_some() || !layout.is_serving(me) {
+        return None;
+    }
+    tally.homes().min_by_key(|home| {
+        let host = host_of(layout, *home);
+        let is_host_up =
+            host.is_some_and(|host| layout.serving().any(|other| other.host == host && step.is_up(other.id)));
+        (
+            host != host_of(layout, me),
+            tally.get(*home) != Some(Vote::Down),
+            is_host_up,
+        )
+    })
 }
 
 /// Unresponsive homes that a write would have to wait for, because there are not enough others

@@ -119,6 +119,14 @@ pub enum Situation {
     /// Rows and chunks that rotted.
     Rotted,
     DisksLost,
+    /// A process ended because its disk had hung for a minute (rule K3).
+    DisksTimedOut,
+    /// A process ended because its disk refused a sync.
+    SyncsFailed,
+    HostsWithoutPower,
+    HostsLost,
+    /// A write was refused, because the disks that could be reached lay on too few hosts (rule K6).
+    TooFewHosts,
     /// Disks restored from an old backup.
     CopiesPutBack,
     /// A node was told that its data are an old copy.
@@ -157,6 +165,8 @@ pub enum Situation {
     GrownFromOne,
     ShrunkToOne,
     AutopilotRemovals,
+    /// The autopilot chose a spare of the dead member's host.
+    ReplacedOnHost,
     /// A fault struck right at a step of a change.
     FaultsAimed,
     /// A dead node started again after it was removed.
@@ -213,7 +223,7 @@ pub enum Situation {
 }
 
 impl Situation {
-    pub const ALL: [Self; 68] = [
+    pub const ALL: [Self; 73] = [
         Self::Operations,
         Self::Retries,
         Self::Faults,
@@ -279,6 +289,11 @@ impl Situation {
         Self::ClocksOff,
         Self::Rotted,
         Self::DisksLost,
+        Self::DisksTimedOut,
+        Self::SyncsFailed,
+        Self::HostsWithoutPower,
+        Self::HostsLost,
+        Self::TooFewHosts,
         Self::CopiesPutBack,
         Self::CopiesPutAside,
         Self::DisksFilled,
@@ -305,7 +320,7 @@ impl Situation {
     ];
 
     /// What runs with changing members must meet.
-    pub const OF_MEMBERS: [Self; 22] = [
+    pub const OF_MEMBERS: [Self; 23] = [
         Self::Operations,
         Self::Faults,
         Self::DisksFilled,
@@ -325,6 +340,7 @@ impl Situation {
         Self::GrownFromOne,
         Self::ShrunkToOne,
         Self::AutopilotRemovals,
+        Self::ReplacedOnHost,
         Self::FaultsAimed,
         Self::RemovedReturned,
         Self::NodesLeft,

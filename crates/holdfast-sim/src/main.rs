@@ -35,6 +35,7 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --replication --seeds N | --seed S             the same with buckets that are replicated and backed up
        cargo xtask sim --members [--rounds | --versions | --imports | --replication] --seeds N
                                                                       the same while operators change the members
+       cargo xtask sim --hosts [...] --seeds N                        any of these, with several disks on a host in each seed
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -44,7 +45,8 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --chord --storms N                             check Chord's invariant over N seeds, and that
                                                                       every planted flaw breaks it
        cargo xtask sim --traffic [--nodes N]                          count what each node sends among 10, 100 and 255
-                                                                      members, or among N";
+                                                                      members, or among N
+       cargo xtask sim --traffic --disks [--nodes N]                  the same among 12, 48, 96 and 252 disks, twelve a host";
 
 /// The largest ring that `--chord` measures has 2 to this power nodes.
 const CHORD_SIZES: u64 = 14;
@@ -126,12 +128,7 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
         return Ok(true);
     }
     if arguments.flag("--traffic") {
-        match arguments.number("--nodes")? {
-            None => traffic::table::print(&traffic::table::SIZES),
-            Some(count) if (1..=MEMBERS_MAX as u64).contains(&count) => traffic::table::print(&[count as usize]),
-            Some(count) => return Err(UsageError::ClusterSize(count)),
-        }
-        return Ok(true);
+        return print_traffic(arguments).map(|()| true);
     }
     if let Some(seed) = arguments.number("--seed")? {
         return replay(arguments, seed);
@@ -140,6 +137,21 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
         Some(count) => seeds(arguments, from, count),
         None => Err(UsageError::NoCommand),
     }
+}
+
+fn print_traffic(arguments: &Arguments) -> Result<(), UsageError> {
+    let (usual_sizes, layout_of): (&[usize], fn(usize) -> _) = if arguments.flag("--disks") {
+        (&traffic::table::SIZES_OF_DISKS, traffic::layout_of_disks)
+    } else {
+        (&traffic::table::SIZES, traffic::layout_of_nodes)
+    };
+    let sizes = match arguments.number("--nodes")? {
+        None => usual_sizes.to_vec(),
+        Some(count) if (1..=MEMBERS_MAX as u64).contains(&count) => vec![count as usize],
+        Some(count) => return Err(UsageError::ClusterSize(count)),
+    };
+    traffic::table::print(&sizes.into_iter().map(layout_of).collect::<Vec<_>>());
+    Ok(())
 }
 
 fn jobs(arguments: &Arguments) -> Result<usize, UsageError> {
@@ -154,6 +166,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         imports: arguments.flag("--imports"),
         replication: arguments.flag("--replication"),
         members: arguments.flag("--members"),
+        hosts: arguments.flag("--hosts"),
         planted: arguments.value("--planted-fault").map(fault).transpose()?,
         ..RunOptions::default()
     };
@@ -212,6 +225,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         imports: arguments.flag("--imports") || usual.imports,
         replication: arguments.flag("--replication") || usual.replication,
         members: arguments.flag("--members") || usual.members,
+        hosts: arguments.flag("--hosts"),
         ..RunOptions::default()
     };
     let report = run(seed, options);
@@ -322,7 +336,8 @@ fn replay_command(seed: u64, options: RunOptions) -> String {
         (false, false) => "",
     };
     let members = if options.members { " --members" } else { "" };
-    format!("cargo xtask sim{members}{kind} --seed {seed} --trace")
+    let hosts = if options.hosts { " --hosts" } else { "" };
+    format!("cargo xtask sim{hosts}{members}{kind} --seed {seed} --trace")
 }
 
 fn print_violations(report: &SeedReport, options: RunOptions) {

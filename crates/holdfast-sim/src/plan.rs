@@ -6,7 +6,7 @@
 //! and clock errors.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
@@ -17,6 +17,11 @@ use crate::rng::{Rng, Stream};
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
+
+const JOINERS_MAX: u64 = 3;
+
+/// Few seeds have these, because a hang makes its seed a minute longer.
+const FAILING_DISKS: [FaultKind; 2] = [FaultKind::DiskHangs, FaultKind::DiskRefusesWrites];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
@@ -61,10 +66,21 @@ pub enum FaultKind {
     DiskLost,
     /// A machine's disk is restored from an old backup.
     OldCopy,
+    /// No operation of a disk completes. After a minute its process ends (rule K3).
+    DiskHangs,
+    /// For a while, a disk refuses writes. Each process ends at its next sync.
+    DiskRefusesWrites,
+    /// All disks of a host lose power at once.
+    HostPowerCut,
+    /// The disks of a host reach only each other.
+    HostCutOff,
+    /// A host returns with empty disks.
+    HostLost,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 20] = [
+    /// The kinds that do not depend on hosts.
+    pub const ALL: [Self; 22] = [
         Self::Loss,
         Self::LateDelivery,
         Self::Duplication,
@@ -85,6 +101,8 @@ impl FaultKind {
         Self::Rot,
         Self::DiskLost,
         Self::OldCopy,
+        Self::DiskHangs,
+        Self::DiskRefusesWrites,
     ];
 
     /// Whether the fault needs another member.
@@ -137,6 +155,8 @@ pub struct BucketPlan {
 pub struct SeedPlan {
     pub seed: u64,
     pub members: usize,
+    /// The host of each machine, if members are disks (rule K6). Empty: each machine is a host.
+    pub hosts: Vec<u64>,
     /// log₂ of the number of partitions.
     pub partition_bits: u8,
     /// Without the system bucket.
@@ -204,6 +224,7 @@ impl SeedPlan {
                     FaultKind::Deaf | FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy
                 )
             })
+            .filter(|kind| !FAILING_DISKS.contains(kind))
             .filter(|kind| rng.per_mille(if *kind == FaultKind::DiskFull { 120 } else { 350 }))
             .filter(|kind| members > 1 || !kind.needs_peers())
             .collect();
@@ -233,9 +254,12 @@ impl SeedPlan {
             let kinds = [FaultKind::DiskLost, FaultKind::OldCopy];
             faults.extend(kinds.into_iter().filter(|_| disks.per_mille(350)));
         }
+        let mut failing = Rng::new(seed, Stream::FailingDisks);
+        faults.extend(FAILING_DISKS.into_iter().filter(|_| failing.per_mille(100)));
         Self {
             seed,
             members,
+            hosts: Vec::new(),
             partition_bits: rng.between(0, 4) as u8,
             buckets,
             faults,
@@ -261,6 +285,69 @@ impl SeedPlan {
         }
     }
 
+    /// The same plan on one to four hosts, of which at least one has several disks.
+    #[must_use]
+    pub fn with_hosts(mut self) -> Self {
+        let mut rng = Rng::new(self.seed, Stream::Hosts);
+        let count = 1 + rng.weighted(&[10, 15, 50, 25]) as u64;
+        let further = (0..rng.between(if count == 1 { 2 } else { 1 }, 3)).map(|_| rng.below(count));
+        self.hosts = (0..count).chain(further).collect();
+        self.members = self.hosts.len();
+        // A joiner may bring a new host.
+        self.hosts.extend((0..JOINERS_MAX).map(|_| rng.below(count + 1)));
+        let may_lose_host = self.forgets() && self.survives_host_of(self.victim());
+        for (kind, is_possible) in [
+            (FaultKind::HostPowerCut, true),
+            (FaultKind::HostCutOff, count > 1),
+            (FaultKind::HostLost, may_lose_host),
+        ] {
+            self.faults.extend((rng.per_mille(700) && is_possible).then_some(kind));
+        }
+        self
+    }
+
+    /// The only machine that loses data by itself.
+    pub(crate) fn victim(&self) -> usize {
+        // Only the first joiner is a member for long enough.
+        (self.seed % self.machines().min(self.members + 1) as u64) as usize
+    }
+
+    /// The machines of a machine's host, itself included.
+    pub(crate) fn disks_beside(&self, machine: usize) -> Vec<usize> {
+        let is_beside = |other: &usize| self.hosts[*other] == self.hosts[machine];
+        (0..self.machines()).filter(is_beside).collect()
+    }
+
+    /// Whether nothing may be lost with a machine's host: there are two more, and they have the registry's majority.
+    pub(crate) fn survives_host_of(&self, machine: usize) -> bool {
+        let hosts: BTreeSet<&u64> = self.hosts.iter().take(self.members).collect();
+        hosts.len() > 2
+            && self.changes.is_none()
+            && 2 * self.disks_beside(machine).len() < self.members
+            && self.buckets.iter().all(|bucket| bucket.n > 1)
+    }
+
+    /// The member with this id.
+    pub(crate) fn member(&self, number: u64) -> Member {
+        match self.hosts.get(number as usize - 1) {
+            None => numbered_member(number),
+            Some(host) => Member {
+                zone: "zone-0".to_owned(),
+                host: format!("host-{host}"),
+                ..numbered_member(number)
+            },
+        }
+    }
+
+    /// The founding layout.
+    pub(crate) fn layout(&self) -> Arc<Layout> {
+        if self.hosts.is_empty() {
+            return layout(self.members, self.partition_bits);
+        }
+        let members = (1..=self.members as u64).map(|number| self.member(number));
+        Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
+    }
+
     /// The same plan with operators who change the members.
     #[must_use]
     pub fn with_changes(mut self) -> Self {
@@ -281,6 +368,8 @@ impl SeedPlan {
         let has_others = self.members > 2 && self.buckets.iter().all(|bucket| bucket.n > 2);
         let loses_data = |kind: &FaultKind| matches!(kind, FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy);
         self.faults.retain(|kind| has_others || !loses_data(kind));
+        // Operators may put two homes on one host.
+        self.faults.retain(|kind| *kind != FaultKind::HostLost);
         let (has_bad_disk, has_death) = (
             self.faults.iter().any(loses_data),
             has_others && !self.is_calm() && rng.per_mille(400),
@@ -291,7 +380,7 @@ impl SeedPlan {
             self.fault_count = 6;
         }
         self.changes = Some(ChangePlan {
-            joiners: rng.between(2, 3) as usize,
+            joiners: rng.between(2, JOINERS_MAX) as usize,
             serving_min: if self.has(FaultKind::Rot) {
                 // With fewer homes, a read may need the rotten copy.
                 self.buckets.iter().map(|bucket| bucket.n.into()).fold(3, usize::max)

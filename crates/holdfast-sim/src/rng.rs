@@ -43,6 +43,10 @@ pub enum Stream {
     Changes = 14,
     /// Which rows are in no cache, and how long the disk takes to read them.
     Loads = 15,
+    /// Which disks share a host, and which faults strike hosts.
+    Hosts = 16,
+    /// Whether disks hang or refuse writes.
+    FailingDisks = 17,
 }
 
 impl Rng {

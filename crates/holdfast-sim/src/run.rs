@@ -9,7 +9,7 @@ use crate::clients::Clients;
 use crate::coverage::{Coverage, Situation};
 use crate::imports::ImportClients;
 use crate::monitor::Monitor;
-use crate::plan::{FaultKind, SeedPlan, layout};
+use crate::plan::{FaultKind, SeedPlan};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
 use crate::truth::imports::ImportsTruth;
@@ -96,7 +96,7 @@ struct Run {
 impl Run {
     fn new(seed: u64, options: RunOptions) -> Self {
         let plan = options.plan(seed);
-        let layout = layout(plan.members, plan.partition_bits);
+        let layout = plan.layout();
         let world = World::new(&plan, layout, options.planted);
         let workload: Box<dyn Clients> = if options.has_copies() {
             Box::new(ImportClients::new(&plan, options.planted, options.replication))
@@ -151,7 +151,7 @@ impl Run {
         let latest_us = ends_us + WORKING_US_MAX;
         self.until("work", window_us + WORKING_US_MAX + 1, |run| {
             let now_us = run.world.now_us;
-            now_us >= latest_us || now_us >= ends_us && run.has_worked()
+            now_us >= latest_us || now_us >= ends_us && run.has_worked() && !run.world.has_hung_disk()
         });
     }
 

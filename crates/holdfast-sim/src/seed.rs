@@ -21,6 +21,8 @@ pub struct RunOptions {
     pub replication: bool,
     /// Change the members during the run.
     pub members: bool,
+    /// Give the hosts of every seed several disks, instead of every seventh.
+    pub hosts: bool,
     /// Run only the safety phase, and only until the first violation.
     pub stop_at_violation: bool,
 }
@@ -47,6 +49,11 @@ impl RunOptions {
 
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
         let plan = SeedPlan::draw(seed);
+        let plan = if self.hosts || seed % 7 == 6 {
+            plan.with_hosts()
+        } else {
+            plan
+        };
         let mut plan = if self.members { plan.with_changes() } else { plan };
         if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions || self.has_copies()) {
             // Operators cannot lower a lock bucket below three copies (rule V8).

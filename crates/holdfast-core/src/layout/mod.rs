@@ -336,6 +336,17 @@ impl Layout {
         self.old_list(Partition(0), N_ALL).iter().copied().chain(former)
     }
 
+    /// Whether a member is a spare, or was one until it was drained. A leaving member that has served keeps the
+    /// layout joint, and then its chunks moving, for as long as it is a member.
+    #[must_use]
+    pub fn is_spare_or_drained_spare(&self, node: NodeId) -> bool {
+        match self.role(node) {
+            Some(MemberRole::Spare) => true,
+            Some(MemberRole::Leaving) => !self.is_joint() && !self.is_moving_chunks(),
+            _ => false,
+        }
+    }
+
     /// Whether homes are changing, or a member is leaving.
     #[must_use]
     pub fn is_changing(&self) -> bool {

@@ -1,10 +1,14 @@
 //! Replaces a member that has been dead for an hour (rule L2).
 //!
-//! The autopilot acts only if one member alone is down. Two that are cut off together may be
-//! acknowledging writes that no other member has. It leaves a member alone that was stopped in order
-//! or is in maintenance, and never lowers the number of copies or of their zones.
+//! The autopilot acts only if one member that holds data is down, and no other. Two that are cut off together
+//! may be acknowledging writes that no other member has. It leaves a member alone that was stopped in order
+//! or is in maintenance, and never lowers the number of copies, or of their zones or hosts.
+//!
+//! **Weak**: in a joint layout it waits for the operator, also if the dead member keeps that layout from settling.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole, N_ALL};
 use crate::layout_change::{LayoutStep, plan};
@@ -12,7 +16,11 @@ use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Partition};
+use crate::types::member::facts::Hinted;
 use crate::types::member::state::MemberState;
+
+/// Spares that are tried for one dead member. Each costs a new set of lists, computed under the core's lock.
+const SPARES_TRIED_MAX: usize = 3;
 
 /// Why the autopilot does not replace a member whose time is up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +30,10 @@ pub enum AutopilotObstacle {
         then: usize,
     },
     FewerZones {
+        now: usize,
+        then: usize,
+    },
+    FewerHosts {
         now: usize,
         then: usize,
     },
@@ -51,7 +63,7 @@ impl LayoutStep<'_> {
             .members()
             .iter()
             .map(|member| member.id)
-            .filter(|node| !self.is_up(*node));
+            .filter(|node| !self.is_up(*node) && !self.holds_nothing(*node));
         let dead = down.next().filter(|node| {
             down.next().is_none()
                 && layout.role(*node) == Some(MemberRole::Serving)
@@ -74,17 +86,37 @@ impl LayoutStep<'_> {
         is_due.then_some(dead)
     }
 
-    /// A layout in which a spare has the places of the dead member, or else the others share them.
+    /// A spare may still hold hints from a change that was cancelled, in which it was a stand-in.
+    fn holds_nothing(&self, node: NodeId) -> bool {
+        let facts = self.membership().gossip.facts_of(node);
+        self.layout().is_spare_or_drained_spare(node) && facts.is_none_or(|facts| facts.hinted == Hinted::of(&[]))
+    }
+
+    /// A layout in which a spare has the places of the dead member, or else the others share them. If neither
+    /// is possible, the obstacle is that of the best spare.
     pub(super) fn layout_without(&self, dead: NodeId) -> Result<Layout, AutopilotObstacle> {
+        let is_usable = |spare: &NodeId| self.is_up(*spare) && !self.membership().gossip.is_in_maintenance(*spare);
+        let spares = ranked_spares(self.layout(), dead).into_iter().filter(is_usable);
+        let mut first_obstacle = None;
+        for spare in spares.take(SPARES_TRIED_MAX) {
+            match self.layout_with(dead, Some(spare)) {
+                Ok(next) => return Ok(next),
+                Err(obstacle) => first_obstacle = first_obstacle.or(Some(obstacle)),
+            }
+        }
+        self.layout_with(dead, None)
+            .map_err(|obstacle| first_obstacle.unwrap_or(obstacle))
+    }
+
+    fn layout_with(&self, dead: NodeId, spare: Option<NodeId>) -> Result<Layout, AutopilotObstacle> {
         let layout = self.layout();
-        let zone = |node| layout.member(node).map(|member| &member.zone);
-        let spare = layout
-            .with_role(MemberRole::Spare)
-            .into_iter()
-            .min_by_key(|spare| zone(*spare) != zone(dead));
+        // A drained spare that is down goes as well. The next layout would wait for it to hand over its chunks.
+        let mut removed = layout.with_role(MemberRole::Leaving);
+        removed.retain(|node| !self.is_up(*node) && self.holds_nothing(*node));
+        removed.push(dead);
         let replace = spare.map(|new| LayoutEdit::Replace { old: dead, new });
         let change = LayoutChange {
-            edits: [LayoutEdit::Remove(dead)].into_iter().chain(replace).collect(),
+            edits: removed.into_iter().map(LayoutEdit::Remove).chain(replace).collect(),
             ..LayoutChange::default()
         };
         let next =
@@ -104,12 +136,13 @@ impl LayoutStep<'_> {
         if then < now {
             return Err(AutopilotObstacle::FewerCopies { now, then });
         }
-        let [now, then] = [layout, &next].map(|layout| {
-            let zones: BTreeSet<_> = layout.serving().map(|member| &member.zone).collect();
-            zones.len().min(n.into())
-        });
+        let [now, then] = [layout, &next].map(|layout| least_spread(layout, n, |member| &member.zone));
         if then < now {
             return Err(AutopilotObstacle::FewerZones { now, then });
+        }
+        let [now, then] = [layout, &next].map(|layout| least_spread(layout, n, |member| &member.host));
+        if then < now {
+            return Err(AutopilotObstacle::FewerHosts { now, then });
         }
         self.require_room(&next)?;
         Ok(next)
@@ -153,6 +186,35 @@ impl LayoutStep<'_> {
             .or_else(|| self.layout().serving().filter_map(by_file_system).max())
             .unwrap_or(0)
     }
+}
+
+/// The spares, the best successor of the dead member first. One of its host, or else of its zone, can take its
+/// places without moving other data. Among equals, a zone or host that serves nothing yet keeps the copies
+/// spread, and a large disk is the most likely to have room.
+fn ranked_spares(layout: &Layout, dead: NodeId) -> Vec<NodeId> {
+    let mut spares = layout.with_role(MemberRole::Spare);
+    spares.sort_by_cached_key(|spare| {
+        let (old, new) = layout.member(dead).zip(layout.member(*spare))?;
+        let others = || layout.serving().filter(|other| other.id != dead);
+        Some((
+            new.host != old.host,
+            new.zone != old.zone,
+            others().any(|other| other.zone == new.zone),
+            others().any(|other| other.host == new.host),
+            Reverse(new.capacity_bytes),
+        ))
+    });
+    spares
+}
+
+/// The fewest zones or hosts on which the `n` homes of any partition lie.
+fn least_spread(layout: &Layout, n: u8, site: fn(&Member) -> &str) -> usize {
+    let spread = |partition| {
+        let homes = layout.new_homes(partition, n).iter();
+        let sites: BTreeSet<&str> = homes.filter_map(|home| layout.member(*home)).map(site).collect();
+        sites.len()
+    };
+    layout.partitions().map(spread).min().unwrap_or(0)
 }
 
 /// The number of partitions of which a member is a home.

@@ -72,7 +72,7 @@ pub(crate) struct LayoutWork {
     steering: usize,
     /// Since when this node has had an accepted proposal, in monotonic microseconds.
     accepted_us: Option<u64>,
-    /// The only member that is down, and since when.
+    /// The only member with data that is down, and since when.
     down_since_us: Option<(NodeId, u64)>,
     /// The size of this node's store, as last measured by the runtime.
     pub(crate) stored_bytes: Option<u64>,
@@ -144,16 +144,18 @@ impl<'a> LayoutStep<'a> {
         if self.work.steering > 0 || !self.is_first_voter() {
             return;
         }
-        if self.layout().is_changing() || self.may_chunks_have_moved() {
-            survey::SurveyOp::spawn(self);
-        } else if let Some(member) = overdue {
+        // This does not wait for a leaving member, which cannot hand over to a dead home.
+        if let Some(member) = overdue.filter(|_| !self.layout().is_joint()) {
             match self.layout_without(member) {
                 Ok(layout) => {
                     self.tell(ClusterEvent::AutopilotRemoves { member });
-                    ChooseOp::propose(self, layout);
+                    return ChooseOp::propose(self, layout);
                 }
                 Err(obstacle) => self.work.stats.autopilot_blocked = Some((member, obstacle)),
             }
+        }
+        if self.layout().is_changing() || self.may_chunks_have_moved() {
+            survey::SurveyOp::spawn(self);
         }
     }
 

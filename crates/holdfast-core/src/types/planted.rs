@@ -35,6 +35,8 @@ pub enum Planted {
     DamagedIsAbsent,
     /// Q1: a stand-in and the home that it stands in for both count.
     StandInCountsBesideHome,
+    /// K6: a stand-in counts although another copy lies on its host.
+    StandInOnCountedHost,
     /// D10: a body is collected because one home no longer names it. The other homes are not asked.
     DeadUnasked,
     /// G1: garbage is collected at once, though a hint may name it.
@@ -128,6 +130,8 @@ pub enum Planted {
     LateChunkKept,
     /// K2: a node whose disk has failed says goodbye.
     GoodbyeAfterFailure,
+    /// K3: after its disk has failed, a node trusts that the kernel has kept what was not synced.
+    RemountTakenForKill,
     /// D6: an expiry takes the tick after the highest one that its job has read.
     ExpiryAboveReadTick,
     /// D7: the last home's refusal is reported as *nothing changed*, although an earlier home had the write.
@@ -299,7 +303,7 @@ pub enum Planted {
 impl Planted {
     /// The faults that the first thousand seeds meet. The others need more coincidences; tests of
     /// the simulator play them by hand.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::LivesLeftOut,
         Self::SecondPassLeftOut,
         Self::AnswerBeforeOwnSync,
@@ -312,6 +316,7 @@ impl Planted {
         Self::SiblingDropped,
         Self::DamagedIsAbsent,
         Self::StandInCountsBesideHome,
+        Self::StandInOnCountedHost,
         Self::DeadUnasked,
         Self::GateLeftOut,
         Self::TombstonesTimed,
@@ -325,6 +330,7 @@ impl Planted {
         Self::RefutationLeftOut,
         Self::HearsayBelieved,
         Self::RowsNotLoaded,
+        Self::RemountTakenForKill,
     ];
 
     /// The same for runs with clients that race by conditional writes.

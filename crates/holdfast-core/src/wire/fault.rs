@@ -76,9 +76,13 @@ pub(crate) const fn read_fault(refusal: Refusal) -> ReadFault {
     }
 }
 
-/// The error of a write that cannot reach enough homes.
+/// The error of a write that cannot reach enough homes, or enough hosts.
 pub(crate) fn unavailable_write(tally: &Tally) -> WriteFault {
     let down: Vec<NodeId> = tally.with(Vote::Down).collect();
+    if let Some((needed, reached)) = tally.lack_of_hosts() {
+        let (needed, reached) = (needed as u8, reached as u8);
+        return WriteFault::TooFewHosts { needed, reached, down };
+    }
     let reached = tally.homes().len() - down.len();
     WriteFault::Unavailable {
         needed: tally.needed() as u8,

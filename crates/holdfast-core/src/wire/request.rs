@@ -529,6 +529,13 @@ pub enum WriteFault {
     BucketDeleted,
     /// The bucket's versioning has changed since the settings of this write were read (rule V4).
     SettingsChanged,
+    /// The members that can be reached lie on fewer hosts than the copies must (rule K6).
+    TooFewHosts {
+        needed: u8,
+        reached: u8,
+        /// Homes that could not be reached.
+        down: Vec<NodeId>,
+    },
 }
 
 impl WriteFault {
@@ -537,7 +544,12 @@ impl WriteFault {
     pub const fn may_be_cured(&self) -> bool {
         matches!(
             self,
-            Self::Unavailable { .. } | Self::DiskFull | Self::Damaged | Self::Overloaded | Self::ClockRefused
+            Self::Unavailable { .. }
+                | Self::TooFewHosts { .. }
+                | Self::DiskFull
+                | Self::Damaged
+                | Self::Overloaded
+                | Self::ClockRefused
         )
     }
 }

@@ -507,6 +507,11 @@ fn write_error() -> BoxedStrategy<WriteError> {
     let counted = (any::<u8>(), any::<u8>(), nodes());
     let fault = prop_oneof![
         counted.prop_map(|(needed, reached, down)| WriteFault::Unavailable { needed, reached, down }),
+        (any::<u8>(), any::<u8>(), nodes()).prop_map(|(needed, reached, down)| WriteFault::TooFewHosts {
+            needed,
+            reached,
+            down
+        }),
         (any::<u8>(), any::<u8>()).prop_map(|(needed, synced)| WriteFault::TimedOut { needed, synced }),
         select(vec![
             WriteFault::TooManySiblings,

@@ -74,6 +74,13 @@ fn moving() -> Arc<Layout> {
     Arc::new(layout)
 }
 
+/// Its members have become disks after the founding.
+fn of_disks() -> Arc<Layout> {
+    let founded = Layout::new((1..=3).map(member).collect(), 1);
+    let change = founded.change_to_disks().expect("no disks yet");
+    Arc::new(founded.changed(&change, &QuorumsInUse::new()).expect("a layout"))
+}
+
 pub fn vote() -> LayoutVote {
     LayoutVote {
         promised: Ballot { number: 4, run: 5 },
@@ -106,6 +113,11 @@ pub fn messages() -> Vec<(&'static str, Message)> {
     vec![
         ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
         ("layout-adopt-moving", ask(LayoutRequest::Adopt(moving()))),
+        ("layout-adopt-disks", ask(LayoutRequest::Adopt(of_disks()))),
+        (
+            "layout-adopt-founded-of-disks",
+            ask(LayoutRequest::Adopt(Arc::new(Layout::of_disks(vec![member(1)], 1)))),
+        ),
         ("layout-report", ask(LayoutRequest::Report)),
         ("layout-prepare", ask(LayoutRequest::Prepare(BALLOT))),
         ("layout-accept", ask(LayoutRequest::Accept(BALLOT, joint()))),

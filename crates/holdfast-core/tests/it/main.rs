@@ -6,6 +6,7 @@ mod arbitrary_messages;
 mod garbage_samples;
 mod golden;
 mod hostile;
+mod hosts;
 mod import_samples;
 mod layout_samples;
 mod limits;

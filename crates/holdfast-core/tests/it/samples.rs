@@ -922,8 +922,14 @@ fn failures() -> Vec<(&'static str, Answer)> {
         reached: 1,
         down: vec![NodeId(3), NodeId(4)],
     };
+    let too_few_hosts = WriteFault::TooFewHosts {
+        needed: 2,
+        reached: 1,
+        down: vec![NodeId(3), NodeId(4)],
+    };
     vec![
         ("write-unavailable", write(StateChange::Unchanged, unavailable)),
+        ("write-too-few-hosts", write(StateChange::Unchanged, too_few_hosts)),
         (
             "write-timed-out",
             write(StateChange::Unknown, WriteFault::TimedOut { needed: 3, synced: 2 }),

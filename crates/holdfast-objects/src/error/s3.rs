@@ -73,6 +73,10 @@ fn write_failed(error: &WriteError) -> S3Error {
             ServiceUnavailable,
             &format!("Too few replicas of this key can be reached: {reached} of {needed} needed"),
         ),
+        WriteFault::TooFewHosts { needed, reached, .. } => (
+            ServiceUnavailable,
+            &format!("Too few hosts can be reached: {reached} of {needed} needed. Copies on one host count once"),
+        ),
         WriteFault::TimedOut { needed, synced } => (
             ServiceUnavailable,
             &format!("Too few replicas confirmed the write in time: {synced} of {needed} needed"),

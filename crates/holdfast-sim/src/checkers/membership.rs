@@ -67,19 +67,6 @@ pub fn check_dead(now_us: u64, pair: &MemberPair) -> Option<String> {
         .then(|| format!("n{observer} sees n{of} as {:?}, but it has long been dead", pair.state))
 }
 
-/// A failing disk has ended a run of the observed member. The autopilot never replaces a member that it
-/// takes for stopped (rule K2). A goodbye of an earlier run may still arrive.
-#[must_use]
-pub fn check_failed_disk(observer: usize, view: &MemberView, failed_run: u64) -> Option<String> {
-    let is_of_that_run = view.facts.as_ref().is_some_and(|facts| facts.run == failed_run);
-    (view.state == MemberState::Stopped && is_of_that_run).then(|| {
-        format!(
-            "n{observer} takes {} for stopped on purpose, but its disk has failed",
-            view.node
-        )
-    })
-}
-
 /// There have been no faults for long.
 #[must_use]
 pub fn check_up(pair: &MemberPair) -> Option<String> {

@@ -8,7 +8,9 @@ pub mod clocks;
 pub mod contexts;
 pub mod dots;
 pub mod durable;
+pub mod failed_disks;
 pub mod forgotten;
+pub mod hosts;
 pub mod imports;
 pub mod layouts;
 pub mod linearizable;
@@ -29,8 +31,12 @@ pub enum Promise {
     /// An acknowledged write is present, or something that replaced it.
     AckedKept,
     /// An acknowledged write is synced on W homes or their stand-ins, the coordinator included
-    /// (rule Q1).
+    /// (rule Q1). Where members are disks, these lie on enough hosts (rule K6).
     SyncedAcks,
+    /// The loss of one of three or more hosts would cost no acknowledged write (rule K6).
+    HostLossSurvived,
+    /// A node that reaches enough hosts refuses no write for lack of them (rule K6).
+    HostsSuffice,
     /// A hint is kept until its home has it on disk (rule H3).
     HintsKept,
     /// A blind write covers every write that was acknowledged before it began (rule D4).
@@ -73,7 +79,7 @@ pub enum Promise {
     HealthySeenUp,
     /// A dead member is seen as down (rule F1).
     DeadSeenDown,
-    /// A member whose disk has failed counts as down, so that the autopilot replaces it (rule K2).
+    /// A member whose disk has failed counts as down, and the autopilot replaces it (rules K2, K3).
     FailedDiskReplaced,
     /// What members announce, and what operators say of them, reaches everybody (rule F4).
     FactsSpread,

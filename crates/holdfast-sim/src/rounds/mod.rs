@@ -16,7 +16,7 @@ use crate::checkers::Promise;
 use crate::checkers::chosen::ChosenSiblings;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::{SeedPlan, layout};
+use crate::plan::SeedPlan;
 use crate::rounds::clients::{Phase, RacingClients};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
@@ -34,7 +34,7 @@ struct RacingRun {
 pub(crate) fn run(seed: u64, options: RunOptions) -> SeedReport {
     let plan = options.plan(seed);
     let mut run = RacingRun {
-        world: World::new(&plan, layout(plan.members, plan.partition_bits), options.planted),
+        world: World::new(&plan, plan.layout(), options.planted),
         monitor: Monitor::new(plan.machines(), Trace::new(options.detail)),
         clients: RacingClients::new(&plan),
     };
@@ -60,7 +60,7 @@ impl RacingRun {
         self.clients.enter(Phase::Racing, &mut self.world);
         self.world.plan_faults(plan.window_us);
         let ends_us = self.world.now_us + plan.window_us;
-        self.until("race", |run| run.world.now_us >= ends_us)?;
+        self.until("race", |run| run.world.now_us >= ends_us && !run.world.has_hung_disk())?;
 
         self.world.heal(&mut self.monitor);
         self.clients.enter(Phase::Settling, &mut self.world);

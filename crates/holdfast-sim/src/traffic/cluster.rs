@@ -18,13 +18,9 @@ use holdfast_store::MemoryStore;
 use holdfast_store::memory::StoreEvent;
 
 use super::counts::TrafficCounts;
-use crate::plan::layout;
 use crate::rng::{Rng, Stream};
 use crate::truth::EPOCH_MS;
 use crate::world::queue::EventQueue;
-
-/// 1,024 partitions, as in every real cluster.
-const PARTITION_BITS: u8 = 10;
 
 /// A fifth of the default, so that the gate takes one minute and a measurement sees a whole collection.
 const MESSAGE_LIFE_MS: u64 = 12_000;
@@ -56,8 +52,8 @@ pub(super) struct CountedCluster {
 
 impl CountedCluster {
     /// Starts all members at once. They connect to each other within a second.
-    pub(super) fn start(count: usize) -> Self {
-        let (layout, mut rng) = (layout(count, PARTITION_BITS), Rng::new(0, Stream::World));
+    pub(super) fn start(layout: Arc<Layout>) -> Self {
+        let (count, mut rng) = (layout.members().len(), Rng::new(0, Stream::World));
         let (mut members, mut inputs) = (Vec::new(), EventQueue::new());
         for at in 0..count {
             let mut store = MemoryStore::new();
@@ -115,6 +111,10 @@ impl CountedCluster {
         others.all(|member| !member.node.hint_holders(partition).is_empty())
     }
 
+    pub(super) fn has_garbage(&self) -> bool {
+        self.members.iter().any(|member| member.node.garbage().bytes > 0)
+    }
+
     pub(super) fn run_for_s(&mut self, seconds: u64) {
         let until_us = self.now_us + seconds * SECOND_US;
         while self.inputs.next_at_us().is_some_and(|at_us| at_us < until_us)
@@ -155,7 +155,7 @@ impl CountedCluster {
     fn carry_out(&mut self, at: usize, effect: Effect) {
         let (to, input) = match effect {
             Effect::Send(to, envelope) => {
-                self.counts.add_message(at, &envelope);
+                self.counts.add_message(self.now_us, at, &envelope);
                 (to, Input::Peer(node_at(at), envelope))
             }
             Effect::Datagram(to, datagram) => {

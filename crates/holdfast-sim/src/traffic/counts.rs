@@ -1,5 +1,7 @@
 //! The messages and bytes that each node has sent, by the work that they serve.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::wire::format::chord::CHORD_DATAGRAM;
 use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
@@ -88,6 +90,8 @@ pub struct TrafficCounts {
     sent: Vec<[Volume; TrafficKind::ALL.len()]>,
     /// Batches that all nodes together wrote to their disks.
     pub batches: u64,
+    /// The moments at which a collector sent requests.
+    pub(super) gc_requests_us: BTreeSet<u64>,
 }
 
 impl TrafficCounts {
@@ -95,10 +99,14 @@ impl TrafficCounts {
         Self {
             sent: vec![Default::default(); members],
             batches: 0,
+            gc_requests_us: BTreeSet::new(),
         }
     }
 
-    pub(super) fn add_message(&mut self, sender: usize, envelope: &Envelope) {
+    pub(super) fn add_message(&mut self, now_us: u64, sender: usize, envelope: &Envelope) {
+        if matches!(envelope.message, Message::GcRequest { .. }) {
+            self.gc_requests_us.insert(now_us);
+        }
         let (head, payload) = encode(envelope);
         self.add(sender, TrafficKind::of(&envelope.message), head.len() + payload.len());
     }

@@ -5,7 +5,7 @@
 //! for an answer: without faults, a request is done long before the next second.
 
 use bytes::Bytes;
-use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, default_shards, system_settings};
+use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards, system_settings};
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
@@ -74,6 +74,21 @@ impl SteadyLoad {
             settings,
             members: members as u64,
             second: 0,
+        }
+    }
+
+    /// Reads the bucket's row of the registry.
+    pub(super) fn read_bucket(&self, cluster: &mut CountedCluster) {
+        let get = RegistryRow::get(system_settings(self.members as usize), bucket_row_key(BUCKET));
+        cluster.submit(0, 0, Request::Get(get));
+        cluster.run_for_s(1);
+    }
+
+    /// Makes one body garbage. Its chunks are not written, which changes no message of its collection.
+    pub(super) fn overwrite_large_object(&self, cluster: &mut CountedCluster) {
+        for part in [1, 2].map(PartId) {
+            cluster.submit(0, 0, self.put(self.key("large".into()), object(chunked_body(part))));
+            cluster.run_for_s(1);
         }
     }
 

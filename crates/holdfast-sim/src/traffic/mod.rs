@@ -2,20 +2,29 @@
 //! that is constant for each node. A count that grows with the members shows work that does not scale.
 //!
 //! `cluster.rs` runs the nodes, `load.rs` is their clients, `counts.rs` sorts messages into kinds, and
-//! `table.rs` prints them. `docs/internals/scale.md` has the results.
+//! `table.rs` prints them. `chores.rs` counts single tasks. `docs/internals/scale.md` has the results.
 //!
 //! **Weak**: there are no faults, and nothing above the core runs.
 
+pub mod chores;
 mod cluster;
 pub mod counts;
 mod load;
 pub mod table;
 
-use holdfast_core::types::ids::Partition;
+use std::sync::Arc;
+
+use holdfast_core::layout::{Layout, Member};
+use holdfast_core::types::ids::{NodeId, Partition};
 
 use cluster::CountedCluster;
 use counts::TrafficCounts;
 use load::SteadyLoad;
+
+/// 1,024 partitions, as in every real cluster.
+const PARTITION_BITS: u8 = 10;
+
+const DISKS_PER_HOST: u64 = 12;
 
 /// Time for all members to connect, confirm their disks and compare with each other.
 const START_S: u64 = 30;
@@ -28,6 +37,28 @@ const WARM_UP_S: u64 = 90;
 
 /// No layout of this module has this partition, so news of hints for it changes no read.
 const UNUSED_PARTITION: Partition = Partition(u16::MAX);
+
+/// Members that each have a host of their own, in three zones.
+#[must_use]
+pub fn layout_of_nodes(members: usize) -> Arc<Layout> {
+    crate::plan::layout(members, PARTITION_BITS)
+}
+
+/// Members that are the disks of hosts with twelve each, in one zone.
+#[must_use]
+pub fn layout_of_disks(members: usize) -> Arc<Layout> {
+    let disk = |index: u64| Member {
+        id: NodeId(index + 1),
+        name: format!("n{index}"),
+        zone: String::new(),
+        host: format!("host-{}", index / DISKS_PER_HOST),
+        capacity_bytes: 1 << 40,
+    };
+    Arc::new(Layout::of_disks(
+        (0..members as u64).map(disk).collect(),
+        PARTITION_BITS,
+    ))
+}
 
 /// What the nodes of one cluster have sent.
 #[derive(Debug)]
@@ -43,14 +74,15 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Runs a cluster of this size.
+    /// Runs a cluster with this layout.
     ///
     /// # Panics
     ///
     /// If a request fails, because the counts would then not be those of the load.
     #[must_use]
-    pub fn measure(members: usize) -> Self {
-        let mut cluster = CountedCluster::start(members);
+    pub fn measure(layout: Arc<Layout>) -> Self {
+        let members = layout.members().len();
+        let mut cluster = CountedCluster::start(layout);
         let start = cluster.count(|cluster| cluster.run_for_s(START_S));
         let idle = cluster.count(|cluster| cluster.run_for_s(WINDOW_S));
         let mut load = SteadyLoad::begin(&mut cluster);

@@ -1,14 +1,22 @@
 //! Prints the traffic of several clusters as the Markdown tables of `docs/internals/scale.md`.
 
+use std::sync::Arc;
+
+use holdfast_core::layout::Layout;
+
+use super::chores::Chores;
 use super::counts::{TrafficCounts, TrafficKind, Volume};
 use super::{Traffic, WINDOW_S};
 
 /// The largest is the most members that a cluster can have.
 pub const SIZES: [usize; 3] = [10, 100, 255];
 
-/// Measures a cluster of each size, and prints a table for each phase.
-pub fn print(sizes: &[usize]) {
-    let clusters: Vec<Traffic> = sizes.iter().copied().map(Traffic::measure).collect();
+/// 1, 4, 8 and 21 hosts of twelve disks.
+pub const SIZES_OF_DISKS: [usize; 4] = [12, 48, 96, 252];
+
+/// Measures a cluster with each layout, and prints a table for each phase.
+pub fn print(layouts: &[Arc<Layout>]) {
+    let clusters: Vec<Traffic> = layouts.iter().cloned().map(Traffic::measure).collect();
     print_phase(&clusters, "start, in all", 1, |traffic| &traffic.start);
     print_phase(&clusters, "idle, a second", WINDOW_S, |traffic| &traffic.idle);
     print_phase(&clusters, "under load, a second", WINDOW_S, |traffic| &traffic.loaded);
@@ -17,6 +25,22 @@ pub fn print(sizes: &[usize]) {
             .news_s
             .map_or_else(|| format!("over {WINDOW_S}"), |seconds| seconds.to_string())
     });
+    print_chores(layouts);
+}
+
+fn print_chores(layouts: &[Arc<Layout>]) {
+    let clusters: Vec<Chores> = layouts.iter().cloned().map(Chores::measure).collect();
+    println!();
+    print_row(layouts, "one task, all members together", |layout| {
+        format!("{} members", layout.members().len())
+    });
+    print_row(layouts, "---", |_| "---:".to_owned());
+    print_row(&clusters, "a change of the registry", |of| cell(of.registry_change, 1));
+    print_row(&clusters, "a read of it without a lease", |of| {
+        cell(of.registry_read, 1)
+    });
+    print_row(&clusters, "a collection of one body", |of| cell(of.collection, 1));
+    print_row(&clusters, "its round trips", |of| of.collection_round_trips.to_string());
 }
 
 /// Prints the messages and bytes of one node, divided by `seconds`. Kinds that nobody sent have no row.
@@ -46,7 +70,7 @@ fn print_phase(clusters: &[Traffic], title: &str, seconds: u64, counts_of: fn(&T
     });
 }
 
-fn print_row(clusters: &[Traffic], name: &str, cell_of: impl Fn(&Traffic) -> String) {
+fn print_row<T>(clusters: &[T], name: &str, cell_of: impl Fn(&T) -> String) {
     let cells: Vec<String> = clusters.iter().map(cell_of).collect();
     println!("| {name} | {} |", cells.join(" | "));
 }

@@ -16,7 +16,7 @@ use holdfast_store::memory::{ChunkFault, StoreEvent};
 
 use super::lifecycle::LIVES_KEPT_FEW;
 use super::{ClientEvent, Event, Process, RareWork, World};
-use crate::checkers::{Promise, clocks, dots, durable, forgotten, layouts};
+use crate::checkers::{Promise, clocks, dots, durable, forgotten, hosts, layouts};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
@@ -88,6 +88,7 @@ impl World {
             {
                 monitor.truth.answer_in(outcome, layout);
             }
+            self.check_lack_of_hosts(monitor, member, cause, &effect);
             match effect {
                 _ if self.members[member].has_left => {}
                 Effect::LayoutChanged(layout) => self.layout_adopted(monitor, member, &layout),
@@ -260,6 +261,10 @@ impl World {
         if of.incarnation != incarnation {
             return;
         }
+        if of.refuses_writes {
+            monitor.coverage.note(Situation::SyncsFailed);
+            return self.end_by_disk(monitor, member);
+        }
         of.syncing = false;
         let Some(synced) = of.disk.store.sync_up_to(seq) else {
             return;
@@ -280,7 +285,7 @@ impl World {
         if of.incarnation != incarnation {
             return;
         }
-        let fails = self.rng.per_mille(of.chunk_errors);
+        let fails = self.rng.per_mille(of.chunk_errors) || of.refuses_writes;
         let fault = if fails { ChunkFault::Io } else { ChunkFault::None };
         match of.disk.store.complete_chunk_op(token, fault) {
             Some(StoreEvent::ChunkWritten(token, result)) => {
@@ -421,7 +426,10 @@ impl World {
 
     fn check_ack(&self, monitor: &mut Monitor, write: crate::truth::WriteIx, w: u8, outcome: &PutOutcome) {
         let key = monitor.truth.write(write).key;
-        let found = durable::check_ack(&monitor.truth, key, outcome, w, &self.ids);
+        let found = durable::check_ack(&monitor.truth, key, outcome, w, &self.ids).or_else(|| {
+            let hosts = Some(&self.plan.hosts).filter(|hosts| !hosts.is_empty())?;
+            hosts::check_ack(&monitor.truth, key, outcome, w, hosts)
+        });
         monitor.report(self.now_us, Promise::SyncedAcks, found);
     }
 }

@@ -52,6 +52,7 @@ impl World {
         monitor.trace.line(self.now_us, || {
             format!("FAULT {kind:?} n{member} for {} ms", lasts_us / 1_000)
         });
+        self.check_loss_of_hosts(monitor);
         let mut links = Vec::new();
         match kind {
             FaultKind::Kill => return self.kill(monitor, member, false, lasts_us / 2),
@@ -62,11 +63,16 @@ impl World {
             FaultKind::Rot => return self.rot(monitor),
             FaultKind::DiskLost => return self.lose_disk(monitor, lasts_us / 2),
             FaultKind::OldCopy => return self.copy_disk(monitor),
+            FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
+            FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
             FaultKind::Pause => return self.pause(member, lasts_us),
             FaultKind::SlowDisk => self.members[member].slowness = self.fault_rng.spread(10, 500),
             FaultKind::DiskFull => self.members[member].disk.store.set_full(true),
             FaultKind::ChunkErrors => self.members[member].chunk_errors = self.fault_rng.between(100, 900),
             FaultKind::LostAnswers => self.lost_answers = self.fault_rng.between(50, 600),
+            FaultKind::HostPowerCut => return self.cut_power_of_host(monitor, member, lasts_us),
+            FaultKind::HostLost => return self.lose_host(monitor, lasts_us / 2),
+            FaultKind::HostCutOff => links = self.links_of_host(member),
             FaultKind::Partition => links = self.two_sides(member),
             FaultKind::Deaf => links = self.links_into(member),
             FaultKind::OneWayCut => {
@@ -79,7 +85,10 @@ impl World {
                 self.change_faults(kind, &links);
             }
         }
-        if matches!(kind, FaultKind::Partition | FaultKind::OneWayCut | FaultKind::Deaf) {
+        if matches!(
+            kind,
+            FaultKind::Partition | FaultKind::OneWayCut | FaultKind::Deaf | FaultKind::HostCutOff
+        ) {
             self.cut(&links, true);
         }
         let fault = Box::new(ActiveFault { kind, links, member });
@@ -93,13 +102,17 @@ impl World {
         monitor
             .trace
             .line(self.now_us, || format!("RELIEF {:?} n{}", fault.kind, fault.member));
+        self.check_loss_of_hosts(monitor);
         let member = &mut self.members[fault.member];
         match fault.kind {
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),
             FaultKind::ChunkErrors => member.chunk_errors = 0,
+            FaultKind::DiskRefusesWrites => member.refuses_writes = false,
             FaultKind::LostAnswers => self.lost_answers = 0,
-            FaultKind::Partition | FaultKind::OneWayCut | FaultKind::Deaf => self.cut(&fault.links, false),
+            FaultKind::Partition | FaultKind::OneWayCut | FaultKind::Deaf | FaultKind::HostCutOff => {
+                self.cut(&fault.links, false)
+            }
             FaultKind::Loss | FaultKind::LateDelivery | FaultKind::Duplication | FaultKind::Reorder => {
                 for (from, to) in &fault.links {
                     self.network
@@ -119,11 +132,14 @@ impl World {
     /// agree.
     pub fn heal(&mut self, monitor: &mut Monitor) {
         monitor.trace.line(self.now_us, || "HEALED".to_owned());
-        self.healed = true;
+        (self.healed, self.healed_us) = (true, Some(self.now_us));
         self.revive_if_awaited();
         self.network.heal(self.now_us);
         self.lost_answers = 0;
         for member in 0..self.members.len() {
+            if self.members[member].is_disk_hung {
+                self.end_by_disk(monitor, member);
+            }
             let at_us = self.now_us + self.rng.below(500_000);
             self.queue.push(at_us, Event::Start { member });
             let offset_ms = self.rng.around_zero(200);
@@ -132,6 +148,7 @@ impl World {
             of.slowness = 1;
             of.doomed_us = None;
             of.chunk_errors = 0;
+            of.refuses_writes = false;
             of.disk.store.set_full(false);
             of.clock.offset_ms = offset_ms;
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {

@@ -13,8 +13,8 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_core::wire::format::datagram::DATAGRAM_BYTES_MAX;
 
 use super::{Event, Process, SimulatedMachine, World};
-use crate::checkers::Promise;
 use crate::checkers::membership::{self, MemberPair};
+use crate::checkers::{Promise, failed_disks};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 
@@ -131,11 +131,11 @@ impl World {
             return None;
         };
         let views = process.members(self.members[observer].clock.read(self.now_us));
-        membership::check_failed_disk(observer, views.iter().find(|view| view.node == node)?, failed_run)
+        failed_disks::check_goodbye(observer, views.iter().find(|view| view.node == node)?, failed_run)
     }
 
     /// The true state of two members, and what the first believes of the second.
-    fn pair(&self, observer: usize, of: usize) -> MemberPair {
+    pub(super) fn pair(&self, observer: usize, of: usize) -> MemberPair {
         let [one, other] = [&self.members[observer], &self.members[of]];
         let links_good_us = self
             .network
@@ -187,6 +187,7 @@ impl World {
             let found = membership::check_dead(self.now_us, &pair);
             monitor.report(self.now_us, Promise::DeadSeenDown, found);
         }
+        self.check_replaced(monitor);
         self.plan_inspections();
     }
 

@@ -30,8 +30,7 @@ pub struct DiskBackup {
 impl World {
     /// The machine whose disk is affected.
     pub(super) fn victim(&self) -> usize {
-        // Only the first joiner is a member for long enough.
-        (self.plan.seed % self.members.len().min(self.plan.members + 1) as u64) as usize
+        self.plan.victim()
     }
 
     pub(super) fn lose_disk(&mut self, monitor: &mut Monitor, restart_after_us: u64) {
@@ -43,7 +42,7 @@ impl World {
         self.replace_disk(monitor, victim, MemoryStore::default(), None, restart_after_us);
     }
 
-    fn replace_disk(
+    pub(super) fn replace_disk(
         &mut self,
         monitor: &mut Monitor,
         member: usize,

@@ -64,6 +64,10 @@ pub struct SimulatedMachine {
     pub slowness: u64,
     /// Chunk operations that fail, per mille.
     pub chunk_errors: u64,
+    /// No operation of its disk completes until the process ends.
+    pub is_disk_hung: bool,
+    /// Syncs and chunk operations fail. A failed sync ends the process.
+    pub refuses_writes: bool,
     /// For each member, the incarnation that this process is connected to.
     pub connected_to: Vec<Option<u32>>,
 }
@@ -98,6 +102,8 @@ impl SimulatedMachine {
             syncing: false,
             slowness: 1,
             chunk_errors: 0,
+            is_disk_hung: false,
+            refuses_writes: false,
             connected_to: vec![None; members],
         }
     }
@@ -137,6 +143,7 @@ impl SimulatedMachine {
         self.incarnation += 1;
         self.timer_at_us = None;
         self.doomed_us = None;
+        self.is_disk_hung = false;
         self.syncing = false;
         self.paused_until_us = 0;
         self.connected_to.fill(None);

@@ -4,12 +4,10 @@
 use std::sync::Arc;
 
 use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
-use holdfast_core::node::{EndCause, HandoverStage};
+use holdfast_core::node::HandoverStage;
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
-use holdfast_store::MemoryStore;
 
 use super::{ClientIx, Event, Process, RecordingDisk, SimulatedMachine, World};
 use crate::checkers::{Promise, layouts};
@@ -86,6 +84,7 @@ impl World {
                 );
             }
         }
+        self.check_successor(monitor, &before);
         if self.healed {
             return self.revive_if_awaited();
         }
@@ -165,33 +164,23 @@ impl World {
         self.members[member].disk = RecordingDisk::default();
     }
 
-    /// The process outlives its disk for a moment, and ends as the runtime would end it (rule K2).
-    fn fail_disk(&mut self, monitor: &mut Monitor, member: usize) {
-        let of = &mut self.members[member];
-        let (Process::Up(node), now) = (&mut of.process, of.clock.read(self.now_us)) else {
-            return;
-        };
-        let own = node.members(now).into_iter().find(|view| view.node == of.id);
-        of.failed_run = own.and_then(|own| own.facts).map(|facts| facts.run);
-        let mut effects = Vec::new();
-        // The last write does not reach the failed disk.
-        node.stop(now, EndCause::Failure, &mut MemoryStore::new(), &mut effects);
-        monitor
-            .trace
-            .line(self.now_us, || format!("the disk of n{member} fails"));
-        for effect in effects {
-            if let Effect::Datagram(to, bytes) = effect {
-                self.send_datagram(monitor, member, to, &bytes);
-            }
+    /// The victim's end begins. It loses power, or its disk refuses a write or hangs.
+    pub(super) fn doom_victim(&mut self, monitor: &mut Monitor) {
+        let has_autopilot = self.plan.changes.is_some_and(|changes| changes.has_autopilot);
+        if has_autopilot && self.plan.seed % 4 == 1 {
+            self.hang_disk(monitor, self.victim(), true);
+        } else {
+            self.victim_dies(monitor, self.plan.seed % 4 < 3);
         }
     }
 
-    /// The victim dies, by a power cut or a failing disk. It may return at any step of its removal, or after all changes.
-    pub(super) fn victim_dies(&mut self, monitor: &mut Monitor) {
+    /// The victim may return at any step of its removal, or after all changes.
+    pub(super) fn victim_dies(&mut self, monitor: &mut Monitor, has_disk_failed: bool) {
         let victim = self.victim();
         if self.members[victim].may_run() {
-            if self.plan.seed % 4 < 2 {
-                self.fail_disk(monitor, victim);
+            self.members[victim].failed_run = None;
+            if has_disk_failed {
+                self.tell_of_failed_disk(monitor, victim);
             }
             self.kill(monitor, victim, true, 0);
             self.members[victim].is_dead = true;
@@ -204,13 +193,11 @@ impl World {
         }
     }
 
-    /// A change must end without a member that was removed. Any other one may be needed.
+    /// A change must end without a member that was removed, or that the autopilot must remove. Any other one
+    /// may be needed.
     pub(super) fn revive_if_awaited(&mut self) {
-        if self
-            .layout
-            .role(self.ids[self.victim()])
-            .is_some_and(|role| role != MemberRole::Gone)
-        {
+        let role = self.layout.role(self.ids[self.victim()]);
+        if role.is_some_and(|role| role != MemberRole::Gone) && !self.awaits_replacement() {
             self.queue.push(self.now_us, Event::VictimReturns);
         }
     }
@@ -233,7 +220,7 @@ impl World {
             matches!(&of.process, Process::Up(node) if node.layout().stamp() == self.layout.stamp()
                 && node.move_progress().0 == HandoverStage::Done && node.next_layout_us().is_none())
         };
-        self.members.iter().filter(|of| of.may_run()).all(is_done)
+        self.members.iter().filter(|of| of.may_run()).all(is_done) && !self.awaits_replacement()
     }
 
     /// Whether a node may drop a chunk because all its homes are others, and have had it (rule L5).

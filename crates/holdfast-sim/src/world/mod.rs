@@ -8,9 +8,11 @@
 mod clock;
 mod disk;
 mod effects;
+mod failing_disk;
 mod faults;
 mod gateway;
 mod gossip;
+mod hosts;
 mod lifecycle;
 mod loads;
 mod lost_disk;
@@ -157,6 +159,12 @@ enum Event {
         member: usize,
         incarnation: u32,
     },
+    /// Ends a process whose disk hangs, if the process is still the same.
+    DiskTimesOut {
+        member: usize,
+        incarnation: u32,
+        is_final: bool,
+    },
     /// Cuts the power, if the process is still the same.
     PowerFails {
         member: usize,
@@ -215,6 +223,8 @@ pub struct World {
     lost_answers: u64,
     uses_wire: bool,
     healed: bool,
+    /// When the liveness phase began.
+    healed_us: Option<u64>,
     faults_left: u64,
     /// A backup of the victim's disk, to be restored.
     old_copy: Option<lost_disk::DiskBackup>,
@@ -261,6 +271,7 @@ impl World {
             lost_answers: 0,
             uses_wire: rng.per_mille(250),
             healed: false,
+            healed_us: None,
             faults_left: plan.fault_count,
             old_copy: None,
             events: 0,
@@ -400,6 +411,7 @@ impl World {
             return WorldStep::Nodes;
         }
         match event {
+            _ if self.is_hanging(&event) => {}
             // Each rush would otherwise add to the load for good, and changes bring many.
             Event::Client(ClientEvent::Wake(client))
                 if self.plan.changes.is_some() && self.wakes_us[client.0] != at_us => {}
@@ -446,12 +458,17 @@ impl World {
             Event::Start { member } => self.start(monitor, member),
             Event::BeginFault(member) => self.begin_fault(monitor, member),
             Event::Operate => self.operate(monitor),
-            Event::VictimDies => self.victim_dies(monitor),
+            Event::VictimDies => self.doom_victim(monitor),
             Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
             Event::RestoreBackup => self.restore_backup(monitor),
             Event::MoveDataAside { member, incarnation } => self.move_data_aside(monitor, member, incarnation),
             Event::StartAgain { member, incarnation } => self.start_again(monitor, member, incarnation),
+            Event::DiskTimesOut {
+                member,
+                incarnation,
+                is_final,
+            } => self.disk_times_out(monitor, member, incarnation, is_final),
             Event::PowerFails { member, incarnation } => self.power_fails(monitor, member, incarnation),
         }
         WorldStep::Nodes
@@ -548,6 +565,7 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::RestoreBackup
         | Event::MoveDataAside { .. }
         | Event::StartAgain { .. }
+        | Event::DiskTimesOut { .. }
         | Event::PowerFails { .. }
         | Event::GatewayTimer { .. }
         | Event::GatewayDies

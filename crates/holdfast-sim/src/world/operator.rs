@@ -13,10 +13,9 @@ use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::ChangePlan;
-use crate::plan::numbered_member;
 
 /// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
-const REPLACE_AFTER_MS: u64 = 16_000;
+pub(super) const REPLACE_AFTER_MS: u64 = 16_000;
 
 /// A change that waits for its answer.
 pub(super) struct AskedChange {
@@ -96,6 +95,7 @@ impl World {
             layout.with_role(MemberRole::Spare),
         );
         spares.retain(|spare| entrances.contains(spare));
+        let has_hung_disk = self.has_hung_disk();
         let rng = &mut self.change_rng;
         let (old, spare) = (*rng.pick(&serving), spares.first().copied());
         let settings = LayoutSettings {
@@ -106,7 +106,7 @@ impl World {
         if plan.has_autopilot && layout.settings().replace_after_ms != REPLACE_AFTER_MS {
             return Some((Situation::Updates, vec![Tune(settings)]));
         }
-        if plan.has_autopilot && dead.is_some() {
+        if plan.has_autopilot && (dead.is_some() || has_hung_disk) {
             return None;
         }
         let surplus = serving
@@ -117,7 +117,7 @@ impl World {
         Some(match rng.weighted(&[20, 20, 15, 10, 10, 10, 30, 3, 3]) {
             0 => (
                 Situation::Joins,
-                vec![Join(numbered_member(unborn?.0), format!("{}:9002", unborn?))],
+                vec![Join(self.plan.member(unborn?.0), format!("{}:9002", unborn?))],
             ),
             1 => (Situation::Adds, spare.map(|_| spares.into_iter().map(Add).collect())?),
             2 => (Situation::Replacements, vec![Replace { old, new: spare? }]),
@@ -133,7 +133,7 @@ impl World {
                     vec![Update(Member {
                         zone,
                         capacity_bytes,
-                        ..numbered_member(old.0)
+                        ..self.plan.member(old.0)
                     })],
                 )
             }

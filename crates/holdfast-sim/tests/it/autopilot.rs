@@ -1,10 +1,10 @@
 //! The autopilot replaces a member whose disk has failed, and says what keeps it from a replacement.
 
-use holdfast_core::layout::MemberRole;
-use holdfast_core::node::{AutopilotObstacle, EndCause};
+use holdfast_core::layout::{LayoutEdit, Member, MemberRole};
+use holdfast_core::node::{AutopilotObstacle, EndCause, Input};
 use holdfast_core::types::planted::Planted;
 
-use crate::members::{MINUTE_MS, cluster, wait_minutes};
+use crate::members::{MINUTE_MS, cluster, edits, exists, members, object, wait_minutes, write};
 use crate::planted::must_be_caught;
 use crate::small_cluster::{SmallCluster, node_at};
 
@@ -72,4 +72,108 @@ fn an_obstacle_is_named_until_the_member_returns() {
         cluster.pass_ms(20_000);
         assert_eq!(obstacle(&cluster), None);
     }
+}
+
+/// Members whose sites are given as `zone/host`, and an object. Those after the first `serving` are spares.
+fn on_sites(serving: usize, sites: &[&str]) -> SmallCluster {
+    let mut cluster = cluster(serving as u64, sites.len() - serving, None);
+    let members = cluster.nodes[0].0.layout().members().iter().zip(sites);
+    let updates = members.map(|(member, site)| {
+        let (zone, host) = site.split_once('/').unwrap_or(("", site));
+        LayoutEdit::Update(Member {
+            zone: zone.into(),
+            host: host.into(),
+            ..member.clone()
+        })
+    });
+    let change = edits(&updates.collect::<Vec<_>>());
+    cluster.change(0, change).expect("chosen");
+    cluster.change(0, wait_minutes(1)).expect("chosen");
+    for (node, _) in &mut cluster.nodes {
+        node.set_disk(10 * GIB, 100 * GIB);
+    }
+    write(&mut cluster, 0, object("k"));
+    cluster.pass_ms(20_000);
+    cluster
+}
+
+/// The serving members two minutes after the disk of the second has failed. All their data must have moved.
+fn serving_after_a_failure(cluster: &mut SmallCluster) -> Vec<usize> {
+    cluster.end(1, EndCause::Failure);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert!(!cluster.nodes[0].0.layout().is_moving_chunks() && exists(cluster, 0, "k"));
+    let mut serving = members(cluster, 0);
+    serving.retain(|at| cluster.nodes[0].0.layout().is_serving(node_at(*at)));
+    serving
+}
+
+#[test]
+fn a_spare_of_the_same_host_comes_first_and_then_one_of_the_same_zone() {
+    let sites = ["x/a", "y/b", "y/b", "w/d", "y/c", "y/b"];
+    for (count, chosen) in [(6, 5), (5, 4), (4, 3)] {
+        assert_eq!(
+            serving_after_a_failure(&mut on_sites(3, &sites[..count])),
+            [0, 2, chosen]
+        );
+    }
+}
+
+#[test]
+fn the_copies_never_lie_on_fewer_hosts() {
+    let sites = ["a", "b", "c", "c", "a", "c", "a", "d"];
+    let mut cluster = on_sites(4, &sites[..5]);
+    assert_eq!(serving_after_a_failure(&mut cluster), [0, 1, 2, 3]);
+    assert_eq!(
+        obstacle(&cluster),
+        Some(AutopilotObstacle::FewerHosts { now: 3, then: 2 })
+    );
+    assert_eq!(serving_after_a_failure(&mut on_sites(4, &sites)), [0, 2, 3, 7]);
+}
+
+#[test]
+fn three_disks_of_one_machine_share_the_data_of_the_fourth() {
+    assert_eq!(serving_after_a_failure(&mut on_sites(4, &["a"; 4])), [0, 2, 3]);
+}
+
+/// A spare that was down counted as a second dead member, so no failed disk was replaced until it returned.
+#[test]
+fn a_spare_that_is_of_no_use_is_passed_over() {
+    let drain = |cluster: &mut SmallCluster| {
+        cluster.stop(4);
+        cluster
+            .change(0, edits(&[LayoutEdit::Drain(node_at(4))]))
+            .expect("chosen");
+    };
+    let troubles: [fn(&mut SmallCluster); 5] = [
+        |cluster| cluster.end(4, EndCause::Failure),
+        |cluster| cluster.stop(4),
+        drain,
+        |cluster| cluster.feed(0, Input::Maintain(node_at(4), true)),
+        |cluster| cluster.nodes[4].0.set_disk(0, GIB),
+    ];
+    for (number, trouble) in troubles.into_iter().enumerate() {
+        for (count, expected) in [(5, &[0, 2, 3][..]), (6, &[0, 2, 3, 5])] {
+            let mut cluster = on_sites(4, &["a", "b", "c", "b", "b", "c"][..count]);
+            trouble(&mut cluster);
+            assert_eq!(serving_after_a_failure(&mut cluster), expected, "trouble {number}");
+        }
+    }
+}
+
+/// The drained member waited for the dead home to confirm its rows, and the autopilot for the end of the drain.
+#[test]
+fn a_disk_that_fails_during_a_drain_is_replaced() {
+    let mut cluster = on_sites(5, &["a"; 5]);
+    for number in 0..20 {
+        write(&mut cluster, 0, object(&format!("k{number}")));
+    }
+    cluster
+        .change(0, edits(&[LayoutEdit::Drain(node_at(4))]))
+        .expect("chosen");
+    while cluster.nodes[0].0.layout().is_joint() {
+        cluster.pass_to_next_timer();
+    }
+    assert_eq!(cluster.nodes[0].0.layout().role(node_at(4)), Some(MemberRole::Leaving));
+    assert_eq!(serving_after_a_failure(&mut cluster), [0, 2, 3]);
+    assert!((0..20).all(|number| exists(&mut cluster, 0, &format!("k{number}"))));
 }

@@ -8,6 +8,7 @@ mod coverage;
 mod determinism;
 mod dynamo;
 mod garbage_collection;
+mod hosts;
 mod imports;
 mod lost_disk;
 mod member_races;

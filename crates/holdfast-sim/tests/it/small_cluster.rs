@@ -149,7 +149,12 @@ impl SmallCluster {
     /// an interval should shorten it.
     pub(crate) fn configured(count: u64, fault: Option<Planted>, configure: fn(&mut NodeConfig)) -> Self {
         let members = (1..=count).map(member);
-        let layout = Arc::new(Layout::new(members.collect(), PARTITION_BITS));
+        Self::founded(Layout::new(members.collect(), PARTITION_BITS), fault, configure)
+    }
+
+    /// The cluster of a founding layout, whose ids begin at 1.
+    pub(crate) fn founded(layout: Layout, fault: Option<Planted>, configure: fn(&mut NodeConfig)) -> Self {
+        let (count, layout) = (layout.members().len() as u64, Arc::new(layout));
         let mut cluster = Self {
             nodes: Vec::new(),
             layout: Arc::clone(&layout),
@@ -619,7 +624,7 @@ pub(crate) const fn collect_soon(config: &mut NodeConfig) {
     config.dead_wait_ms = 60_000;
 }
 
-fn member(id: u64) -> Member {
+pub(crate) fn member(id: u64) -> Member {
     Member {
         id: NodeId(id),
         name: format!("n{id}"),

@@ -1,10 +1,11 @@
 //! What a node sends must not grow with the number of members, unless its work does.
 
-use holdfast_sim::traffic::Traffic;
+use holdfast_sim::traffic::chores::Chores;
 use holdfast_sim::traffic::counts::TrafficKind::{
     Chord, Chunks, Comparisons, GarbageCollection, Gets, Gossip, Listings, Other, Writes,
 };
 use holdfast_sim::traffic::counts::{TrafficCounts, TrafficKind};
+use holdfast_sim::traffic::{Traffic, layout_of_disks, layout_of_nodes};
 
 const FEW: u64 = 8;
 const FACTOR: u64 = 4;
@@ -18,7 +19,7 @@ fn growth_percent(few: &TrafficCounts, many: &TrafficCounts, kinds: &[TrafficKin
 
 #[test]
 fn a_node_sends_about_as_much_among_four_times_the_members() {
-    let [few, many] = [FEW, FACTOR * FEW].map(|members| Traffic::measure(members as usize));
+    let [few, many] = [FEW, FACTOR * FEW].map(|members| Traffic::measure(layout_of_nodes(members as usize)));
     let idle = growth_percent(&few.idle, &many.idle, &TrafficKind::ALL);
     assert!(idle <= 110, "idle: {idle} %");
     assert_eq!(many.idle.batches, 0, "an idle node writes nothing");
@@ -40,4 +41,15 @@ fn a_node_sends_about_as_much_among_four_times_the_members() {
     let busiest = many.idle.busiest(&[Comparisons]).messages;
     assert!(busiest <= 4 * mean, "{busiest} against {mean}");
     assert!(many.news_s.is_some_and(|seconds| seconds <= 10), "{:?}", many.news_s);
+}
+
+/// A collector asks all members at once, so its time does not grow with them.
+#[test]
+fn a_collection_takes_as_many_round_trips_among_four_times_the_disks() {
+    let [few, many] = [12, 48].map(|disks| Chores::measure(layout_of_disks(disks)));
+    assert!(
+        many.collection.messages > 3 * few.collection.messages,
+        "{few:?} {many:?}"
+    );
+    assert_eq!(many.collection_round_trips, few.collection_round_trips);
 }

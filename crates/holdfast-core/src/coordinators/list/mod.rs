@@ -24,6 +24,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::shard_range::group_of;
 use crate::replica::rows::shard_walk::{Walked, rows_digest};
 use crate::replica::step::{About, Step};
+use crate::stand_ins::{HostRanking, seat_stand_in};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{Place, partition_of, shard_position};
@@ -312,14 +313,16 @@ impl ListOp {
         // At least one home must answer. A page without it would lack objects, and a client that
         // synchronises with that page would delete its copies of them.
         if settings.sloppy && tally.has_home_with(Vote::Asked) {
-            let mut others = layout
-                .preference_list(partition)
-                .filter(|node| !homes.contains(node) && self.can_be_asked(step, shard, *node));
             for home in &down {
-                if tally.wants_stand_in(*home)
-                    && let Some(node) = others.next()
-                {
-                    tally.seat(*home, node);
+                if !tally.wants_stand_in(*home) {
+                    continue;
+                }
+                let ranking = HostRanking::new(step, &mut tally, *home);
+                let others = layout
+                    .preference_list(partition)
+                    .filter(|node| tally.get(*node).is_none() && self.can_be_asked(step, shard, *node));
+                if let Some(node) = others.min_by_key(|node| ranking.of(*node)) {
+                    seat_stand_in(step, &mut tally, *home, node);
                 }
             }
         }

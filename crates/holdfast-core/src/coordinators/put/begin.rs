@@ -14,14 +14,14 @@ use crate::replica::hints::Role;
 use crate::replica::parts::Parts;
 use crate::replica::rows::copies::LocalCopy;
 use crate::replica::step::Step;
-use crate::stand_ins::StandIns;
+use crate::stand_ins::{StandIns, home_to_stand_for};
 use crate::types::bucket::BucketSettings;
 use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
-use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::quorum::{QuorumState, Tally};
 use crate::wire::fault::{unavailable_write, unchanged, unknown};
 use crate::wire::message::{MultipartRow, RecordCopy};
 use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
@@ -297,15 +297,6 @@ pub(super) fn seat_nodes(
         owed => Role::StandIn(owed),
     };
     (tally, stand_ins, role)
-}
-
-/// A coordinator that is not a home stands in for the first home that is down, or else for the
-/// first home. The copy of a member that is not serving does not count, because it may leave at once.
-fn home_to_stand_for(step: &CoordinatorStep<'_>, tally: &Tally) -> Option<NodeId> {
-    if tally.get(step.me()).is_some() || !step.layout().is_serving(step.me()) {
-        return None;
-    }
-    tally.with(Vote::Down).next().or_else(|| tally.homes().next())
 }
 
 /// Whether this node may no longer write the sibling, because every home would refuse it. Either

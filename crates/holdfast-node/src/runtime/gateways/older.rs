@@ -5,7 +5,7 @@
 
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadFault, Request, StateChange, WriteError, WriteFault};
-use holdfast_core::wire::{SHARING_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{DISKS_LEVEL, SHARING_LEVEL, VERSIONS_LEVEL};
 use tracing::warn;
 
 use crate::gateway::level_1::fault_of_level_2;
@@ -23,6 +23,17 @@ pub(in crate::runtime) fn adapt_reply(message: &mut Message, is_below: impl Fn(u
                 fault: fault @ WriteFault::SettingsChanged,
                 ..
             }) if is_below(VERSIONS_LEVEL) => *fault = WriteFault::NeedsUpgrade,
+            Answer::WriteFailed(WriteError { fault, .. }) => {
+                if let WriteFault::TooFewHosts { needed, reached, down } = fault
+                    && is_below(DISKS_LEVEL)
+                {
+                    *fault = WriteFault::Unavailable {
+                        needed: *needed,
+                        reached: *reached,
+                        down: std::mem::take(down),
+                    };
+                }
+            }
             _ => {}
         }
     }

@@ -122,6 +122,10 @@ impl Field for WriteFault {
             Self::BucketDeleted => to.u8(15),
             Self::SettingsChanged => to.u8(16),
             Self::Unmet(Unmet::Locked) => to.u8(17),
+            Self::TooFewHosts { needed, reached, down } => {
+                to.raw(&[18, *needed, *reached]);
+                down.write(to);
+            }
         }
     }
 
@@ -152,6 +156,11 @@ impl Field for WriteFault {
             15 => Self::BucketDeleted,
             16 => Self::SettingsChanged,
             17 => Self::Unmet(Unmet::Locked),
+            18 => Self::TooFewHosts {
+                needed: from.u8()?,
+                reached: from.u8()?,
+                down: Field::read(from)?,
+            },
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "fault of a write",

@@ -2,7 +2,10 @@
 //! and get cores of Riak.
 //!
 //! A tally counts homes, each once, by name: W answers stand for W different homes (rule Q1). In a joint
-//! layout it counts the old and the new homes apart, and reports on the set that lags (rule L3).
+//! layout it counts the old and the new homes apart, and reports on the set that lags (rule L3). Where
+//! members are disks, it counts hosts as well (`hosts.rs`).
+
+mod hosts;
 
 use alloc::vec::Vec;
 
@@ -52,6 +55,8 @@ struct Seat {
     sets: [bool; 2],
     vote: Vote,
     stand_in: Option<(NodeId, Vote)>,
+    /// The numbers of the home's host and of the stand-in's (rule K6).
+    hosts: [usize; 2],
 }
 
 impl Seat {
@@ -91,6 +96,7 @@ impl Tally {
                 vote: Vote::Spare,
                 sets: [true, false],
                 stand_in: None,
+                hosts: [0; 2],
             })
             .collect();
         let needed = [needed.clamp(1, seats.len().max(1)), 0];
@@ -302,10 +308,8 @@ impl Tally {
                     .filter(|(node, vote)| counts(*vote) && !by.contains(node))
                     .count();
         }
-        by.iter()
-            .enumerate()
-            .filter(|(at, node)| !by[..*at].contains(node))
-            .count()
+        let nodes = by.iter().enumerate().filter(|(at, node)| !by[..*at].contains(node));
+        nodes.count().min(self.limit_by_hosts(set, counts))
     }
 
     /// Copies that exist, on homes and stand-ins.

@@ -1,0 +1,69 @@
+//! *Where members are disks, a node in promises P1 and P2 means a host* (rule K6).
+//!
+//! These checkers look at what disks have synced, and count hosts by themselves. They demand no more hosts
+//! than every quorum of homes has, so they are never wrong about a cluster with one or two hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::layout::Layout;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::request::PutOutcome;
+
+use crate::trace_text::name;
+use crate::truth::{KeyIx, Truth};
+
+/// Checks that an acknowledged put is synced on enough hosts. `hosts` has the host of each machine.
+#[must_use]
+pub fn check_ack(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, hosts: &[u64]) -> Option<String> {
+    let number = |node: &NodeId| node.0 as usize - 1;
+    truth.quorums(key, outcome, w).into_iter().find_map(|(homes, copies)| {
+        let mut homes_by_host: BTreeMap<u64, usize> = BTreeMap::new();
+        for home in &homes {
+            *homes_by_host.entry(hosts[number(home)]).or_default() += 1;
+        }
+        let mut crowds: Vec<usize> = homes_by_host.into_values().collect();
+        crowds.sort_unstable_by(|a, b| b.cmp(a));
+        let needed = (0..=crowds.len()).find(|count| crowds[..*count].iter().sum::<usize>() >= copies)?;
+        let stand_ins = outcome.hinted.iter().filter(|(home, _)| homes.contains(home));
+        let holders = homes.iter().chain(stand_ins.map(|(_, node)| node)).map(number);
+        let synced: BTreeSet<u64> = holders
+            .filter(|holder| truth.copies[*holder].held(key, outcome.dot))
+            .map(|holder| hosts[holder])
+            .collect();
+        (synced.len() < needed).then(|| {
+            let (dot, key) = (name(outcome.dot), &truth.of(key).place.key);
+            format!("{dot} of {key:?} is acknowledged, but synced on the hosts {synced:?} only")
+        })
+    })
+}
+
+/// Checks that every acknowledged write that nothing has replaced would outlive these machines.
+#[must_use]
+pub fn check_loss(truth: &Truth, lost: &[usize]) -> Option<String> {
+    truth.all_keys().find_map(|(key, of)| {
+        let at_risk = of.acked.iter().map(|write| truth.write(*write)).find(|write| {
+            let mut dots = write.dots.iter();
+            let is_live = dots.all(|dot| of.dots[dot.0].dead_us.is_none() && !of.forgotten.contains(dot.0));
+            let mut left = (0..truth.copies.len()).filter(|machine| !lost.contains(machine));
+            let has_copy = |machine: usize| {
+                let mut dots = write.dots.iter();
+                dots.any(|dot| truth.copies[machine].holds(key, of.dots[dot.0].dot))
+            };
+            is_live && !left.any(has_copy)
+        })?;
+        Some(format!(
+            "{} of {:?} is acknowledged, but would be lost with the host of the machines {lost:?}",
+            at_risk.request, of.place.key
+        ))
+    })
+}
+
+/// Checks that a node which refuses a write for lack of hosts really reaches too few. In a joint layout a host
+/// may be of use to only one set of homes.
+#[must_use]
+pub fn check_refusal(layout: &Layout, node: NodeId, is_up: impl Fn(NodeId) -> bool, needed: u8) -> Option<String> {
+    let reached = layout.serving().filter(|member| is_up(member.id));
+    let hosts: BTreeSet<&String> = reached.map(|member| &member.host).collect();
+    (!layout.is_joint() && hosts.len() >= needed.into())
+        .then(|| format!("{node} refuses a write that needs {needed} hosts, but reaches {hosts:?}"))
+}

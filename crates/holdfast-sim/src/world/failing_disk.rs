@@ -1,0 +1,178 @@
+//! Disks that hang or refuse writes, and the replacement of one that has failed for good (rules K2, K3).
+//!
+//! The core sees only that nothing completes. The world plays the runtime: it ends the process without a
+//! goodbye, and starts the next one as after a power cut, because a remount drops what was not synced.
+
+use holdfast_core::layout::{Layout, MemberRole};
+use holdfast_core::node::EndCause;
+use holdfast_core::types::member::state::MemberState;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::effect::Effect;
+use holdfast_store::MemoryStore;
+
+use super::operator::REPLACE_AFTER_MS;
+use super::{Event, Process, SimulatedMachine, World};
+use crate::checkers::{Promise, failed_disks};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::plan::FaultKind;
+
+/// A member ends when its disk has hung for this long (rule K3).
+const HANG_US: u64 = 60_000_000;
+
+/// The shortest and the longest time until a failed disk is tried again.
+const REMOUNT_US: (u64, u64) = (500_000, 8_000_000);
+
+/// Time after the last fault within which a failed disk must be replaced: members find each other, notice
+/// the dead one, wait for the autopilot's time, and choose a layout.
+const REPLACED_WITHIN_US: u64 = 80_000_000;
+
+/// The autopilot must know of a spare that all could reach for this long. Its choice may be as old as 15 s.
+const SPARE_KNOWN_US: u64 = 35_000_000;
+
+/// The most copies that operators give a bucket.
+const COPIES_MAX: u8 = 5;
+
+impl World {
+    /// Whether a process has a disk that hangs, and has not given up yet.
+    #[must_use]
+    pub fn has_hung_disk(&self) -> bool {
+        self.members.iter().any(|of| of.is_disk_hung)
+    }
+
+    /// From now on no sync, chunk operation or uncached load of this process completes. It still gossips.
+    /// With `is_final`, the member does not start again.
+    pub(super) fn hang_disk(&mut self, monitor: &mut Monitor, member: usize, is_final: bool) {
+        // The safety phase waits for a hang, so none may begin after the planned faults.
+        let is_late = (self.faults_from_us).is_none_or(|from_us| from_us + self.plan.window_us < self.now_us);
+        let of = &mut self.members[member];
+        if is_late || of.is_down() || of.is_disk_hung {
+            return;
+        }
+        of.is_disk_hung = true;
+        let event = Event::DiskTimesOut {
+            member,
+            incarnation: of.incarnation,
+            is_final,
+        };
+        self.queue.push(self.now_us + HANG_US, event);
+        monitor
+            .trace
+            .line(self.now_us, || format!("the disk of n{member} hangs"));
+    }
+
+    /// Whether this event is the completion of an operation that hangs.
+    pub(super) fn is_hanging(&self, event: &Event) -> bool {
+        let member = match event {
+            Event::SyncDone { member, .. } | Event::ChunkDone { member, .. } => *member,
+            Event::LoadDone(load) => load.member,
+            _ => return false,
+        };
+        self.members[member].is_disk_hung
+    }
+
+    pub(super) fn disk_times_out(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, is_final: bool) {
+        if self.members[member].incarnation != incarnation {
+            return;
+        }
+        monitor.coverage.note(Situation::DisksTimedOut);
+        if is_final {
+            self.victim_dies(monitor, true);
+        } else {
+            self.end_by_disk(monitor, member);
+        }
+    }
+
+    /// Ends a process whose disk has failed. Unlike a power cut, that closes its connections at once.
+    pub(super) fn end_by_disk(&mut self, monitor: &mut Monitor, member: usize) {
+        self.tell_of_failed_disk(monitor, member);
+        self.disconnect_clients(member);
+        let kernel = self.members[member].kernel;
+        let restart_after_us = self.fault_rng.between(REMOUNT_US.0, REMOUNT_US.1);
+        self.kill(monitor, member, true, restart_after_us);
+        if Planted::RemountTakenForKill.is(self.planted) {
+            self.members[member].kernel = kernel;
+        }
+        for peer in (0..self.members.len()).filter(|peer| *peer != member) {
+            self.plan_detection(peer, member, 200, 50_000);
+        }
+        self.plan_gateway_detection(member, 200, 50_000);
+    }
+
+    /// The process outlives its disk for a moment, and stops its core as the runtime would (rule K2).
+    pub(super) fn tell_of_failed_disk(&mut self, monitor: &mut Monitor, member: usize) {
+        let of = &mut self.members[member];
+        let (Process::Up(node), now) = (&mut of.process, of.clock.read(self.now_us)) else {
+            return;
+        };
+        let own = node.members(now).into_iter().find(|view| view.node == of.id);
+        of.failed_run = own.and_then(|own| own.facts).map(|facts| facts.run);
+        let mut effects = Vec::new();
+        // The last write does not reach the failed disk.
+        node.stop(now, EndCause::Failure, &mut MemoryStore::new(), &mut effects);
+        monitor
+            .trace
+            .line(self.now_us, || format!("the disk of n{member} fails"));
+        for effect in effects {
+            if let Effect::Datagram(to, bytes) = effect {
+                self.send_datagram(monitor, member, to, &bytes);
+            }
+        }
+    }
+
+    /// Whether the victim's disk has failed for good, and nothing keeps the autopilot from replacing it.
+    pub(super) fn awaits_replacement(&self) -> bool {
+        let (victim, Some(changes)) = (&self.members[self.victim()], self.plan.changes) else {
+            return false;
+        };
+        let n = changes.copies_min.map_or(self.plan.n_with_locks(), |_| COPIES_MAX);
+        let is_on = self.layout.settings().replace_after_ms == REPLACE_AFTER_MS;
+        is_on
+            && victim.is_dead
+            && victim.failed_run.is_some()
+            && failed_disks::is_replaceable(&self.layout, victim.id, n)
+    }
+
+    /// Ends the wait for a replacement that has not come in time.
+    pub(super) fn check_replaced(&mut self, monitor: &mut Monitor) {
+        let is_overdue = (self.healed_us).is_some_and(|healed_us| healed_us + REPLACED_WITHIN_US <= self.now_us);
+        if !is_overdue || !self.awaits_replacement() {
+            return;
+        }
+        let victim = self.victim();
+        // The run that failed may have been too short for the others to hear of it after an earlier goodbye.
+        let has_heard_goodbye = |of: &SimulatedMachine| {
+            let now = of.clock.read(self.now_us);
+            matches!(&of.process, Process::Up(node) if node.member_state(now, self.ids[victim]) == MemberState::Stopped)
+        };
+        if !self.members.iter().any(has_heard_goodbye) {
+            let what = format!("the disk of n{victim} has failed, and the autopilot does not replace it");
+            monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
+        }
+        self.victim_returns(monitor);
+    }
+
+    /// If the newest layout is the autopilot's, it must have preferred a spare of the dead member's host.
+    pub(super) fn check_successor(&self, monitor: &mut Monitor, before: &Layout) {
+        let dead = self.ids[self.victim()];
+        let has_autopilot = self.plan.changes.is_some_and(|changes| changes.has_autopilot);
+        if !has_autopilot || !before.is_serving(dead) || self.layout.role(dead) != Some(MemberRole::Gone) {
+            return;
+        }
+        let beside = failed_disks::spares_beside(before, dead);
+        if beside.iter().any(|spare| self.layout.is_serving(*spare)) {
+            return monitor.coverage.note(Situation::ReplacedOnHost);
+        }
+        let number_of = |node| self.number_of(node).expect("members are machines");
+        let is_known = |spare| {
+            before.voters().filter(|voter| *voter != dead).all(|voter| {
+                let good_since_us = self.pair(number_of(voter), number_of(spare)).good_since_us;
+                good_since_us.is_some_and(|since_us| since_us + SPARE_KNOWN_US <= self.now_us)
+            })
+        };
+        if !self.plan.has(FaultKind::FalseNews) && beside.into_iter().any(is_known) {
+            let what = format!("the autopilot replaces {dead}, but not by the spare of its host");
+            monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
+        }
+    }
+}
