@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-pytest_plugins = ["fixtures.programs", "fixtures.cluster", "fixtures.stores", "fixtures.site", "fixtures.scripts", "fixtures.summary"]
-pytest.register_assert_rewrite("fixtures.comparison")
+pytest_plugins = [f"fixtures.{name}" for name in ("programs", "cluster", "stores", "site", "machine", "scripts", "summary")]
+pytest.register_assert_rewrite("fixtures.comparison", "fixtures.traffic")
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
-collect_ignore = ["apps", "containers/test_chart_pods.py", "containers/test_compose.py", "containers/test_first_object.py"]
+collect_ignore = ["apps", *(f"containers/test_{name}.py" for name in ("chart_pods", "compose", "disks", "first_object"))]
 
 
 def pytest_addoption(parser):

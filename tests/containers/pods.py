@@ -83,6 +83,10 @@ class Pods:
         flags += [f"--env={name}={value}" for name, value in self.environment(container, fields).items()]
         volumes = {volume["name"]: volume for volume in spec["volumes"]}
         for mount in container["volumeMounts"]:
+            if mount["name"].startswith("data") and mount["mountPath"] != "/data":
+                # Each disk of a pod must be a file system of its own.
+                flags.append(f"--tmpfs={mount['mountPath']}:size=1g,uid={security['runAsUser']}")
+                continue
             source = "" if mount["name"] == "data" else f"{self.directory_of(volumes[mount['name']])}:"
             flags.append(f"--volume={source}{mount['mountPath']}{':ro' if mount.get('readOnly') else ''}")
         return [*flags, container["image"], *container["args"]]

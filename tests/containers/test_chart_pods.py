@@ -86,6 +86,19 @@ def test_the_values_of_the_manual_give_a_cluster_that_grows_and_survives_its_fou
     assert pods.exec("holdfast-0", "cat", "hf://photos/cat").stdout == "kelp"
 
 
+def test_pods_with_several_disks_found_one_cluster_and_survive_a_pod(work, pods):
+    pods.apply(render(work, IMAGE | {"persistence": {"disks": 2}, "buckets": {"photos": {}}}))
+    for ordinal in (2, 0, 1):
+        pods.start_node(ordinal)
+    for ordinal in range(3):
+        wait_for_members(pods, f"holdfast-{ordinal}", 6)
+    assert pods.members("holdfast-1").keys() == {f"holdfast-{pod}-d{disk}" for pod in range(3) for disk in (1, 2)}
+    assert pods.run_job().returncode == 0
+    pods.exec("holdfast-0", "cp", "/licences/LICENSE", "hf://photos/text")
+    pods.remove_with_volume("holdfast-0")
+    until(lambda: "Apache License" in pods.exec("holdfast-1", "cat", "hf://photos/text", check=False).stdout)
+
+
 def test_one_node_with_tls_a_master_key_and_secrets_of_its_own(work, pods):
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split()
     run([*new, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt"], work)

@@ -50,7 +50,8 @@ pub fn run(arguments: &[String]) -> Outcome {
     };
     image::assemble(&binary, TAG)?;
     run_script(&first_object, &[("FROM_IMAGE", TAG)])?;
-    pytest::run_with(&["tests/containers/test_chart_pods.py"], &with_binary)?;
+    let in_image = ["tests/containers/test_chart_pods.py", "tests/containers/test_disks.py"];
+    pytest::run_with(&in_image, &with_binary)?;
     match ReleaseTools::find() {
         Ok(tools) => {
             let dir = process::target_dir().join("release-test");

@@ -17,8 +17,11 @@ drainedTo: 0
 # that has lost its volume then joins the others. This restarts no pod.
 found: true
 
-# Each node's volume. Kubernetes does not let these change after the first install.
+# Each node's volumes. Kubernetes does not let these change after the first install.
 persistence:
+  # The number of volumes of each pod. Each must be a disk of its own, and becomes a member of the cluster.
+  disks: 1
+  # The size of each volume.
   size: 100Gi
   # Empty means the default class. Prefer local disks, because Holdfast keeps three copies itself.
   storageClass: ""

@@ -50,6 +50,11 @@ metadata:
 {{ include "holdfast.name" . }}-client.{{ .Release.Namespace }}.svc
 {{- end -}}
 
+{{/* The claim of a pod's disk, counted from 0. The first has one name in all cases, so that a pod can gain disks. */}}
+{{- define "holdfast.claim" -}}
+data{{ if . }}-d{{ add1 . }}{{ end }}
+{{- end -}}
+
 {{/* The URL of an ingress, or nothing. Takes `root` and `host`. */}}
 {{- define "holdfast.ingressUrl" -}}
 {{- if .host }}{{ ternary "https" "http" .root.Values.ingress.https }}://{{ .host }}{{ end -}}

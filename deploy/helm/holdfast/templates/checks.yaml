@@ -10,6 +10,11 @@
 {{- fail (printf "%q cannot name the pods. Set fullnameOverride to at most 52 letters, digits and dashes, with a letter first" $name) -}}
 {{- end -}}
 
+{{- $members := mul .Values.replicas .Values.persistence.disks -}}
+{{- if gt $members 255 -}}
+{{- fail (printf "each disk is a member, and a cluster has at most 255: replicas times persistence.disks is %d" $members) -}}
+{{- end -}}
+
 {{- if and (or .Values.ingress.s3.host .Values.ingress.console.host) (not .Values.trustedProxies) -}}
 {{- fail "an ingress needs trustedProxies: the network of the ingress controller's pods. Otherwise each client seems to have the controller's address, and to speak plain HTTP" -}}
 {{- end -}}

@@ -7,7 +7,7 @@ data:
   {{- if .Values.found }}
   # The pod that finds its own name first founds the cluster. The second name stands for all pods.
   HOLDFAST_JOIN: {{ include "holdfast.name" . }}-0.{{ $domain }}:9002,{{ $domain }}:9002
-  HOLDFAST_CLUSTER_OF: {{ .Values.replicas | quote }}
+  HOLDFAST_CLUSTER_OF: {{ mul .Values.replicas .Values.persistence.disks | quote }}
   {{- else }}
   HOLDFAST_JOIN: {{ $domain }}:9002
   {{- end }}

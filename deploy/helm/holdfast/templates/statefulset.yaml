@@ -1,6 +1,7 @@
 {{- $settings := include "holdfast.settings" . | fromYaml -}}
 {{- $scheme := include "holdfast.scheme" . -}}
 {{- $host := printf "$(POD_NAME).%s" (include "holdfast.domain" .) -}}
+{{- $disks := int .Values.persistence.disks -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "holdfast.metadata" (dict "root" . "annotations" .Values.statefulSetAnnotations) }}
@@ -75,6 +76,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: HOLDFAST_HOST
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            {{- if gt $disks 1 }}
+            - { name: HOLDFAST_DATA, value: "/disks/d{1..{{ $disks }}}" }
+            {{- end }}
             # A pod that is added later joins as a spare.
             - { name: HOLDFAST_ADMIT_BY_SECRET, value: "true" }
             - { name: HOLDFAST_CLUSTER_SECRET_FILE, value: /run/secrets/holdfast/cluster-secret }
@@ -134,7 +138,9 @@ spec:
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
-            - { name: data, mountPath: /data }
+            {{- range until $disks }}
+            - { name: {{ include "holdfast.claim" . }}, mountPath: {{ ternary "/data" (printf "/disks/d%d" (add1 .)) (eq $disks 1) }} }
+            {{- end }}
             - { name: secret, mountPath: /run/secrets/holdfast, readOnly: true }
             {{- if .Values.tls.existingSecret }}
             - { name: tls, mountPath: /run/secrets/tls, readOnly: true }
@@ -146,16 +152,18 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
   volumeClaimTemplates:
+    {{- range until $disks }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: {{ include "holdfast.claim" . }}
         labels:
-          {{- include "holdfast.selector" . | nindent 10 }}
+          {{- include "holdfast.selector" $ | nindent 10 }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
+        {{- with $.Values.persistence.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.persistence.size }} }
+          requests: { storage: {{ $.Values.persistence.size }} }
+    {{- end }}
