@@ -140,6 +140,24 @@ async fn a_change_that_all_holders_confirm_holds_everywhere_at_once() {
     stop(&nodes).await;
 }
 
+/// A gateway went on using a deleted bucket for up to 2 s, and showed its tags as those of the new bucket.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_that_is_created_again_replaces_the_one_that_a_gateway_has_cached() {
+    let scratch = TestDirectory::new();
+    let (nodes, gateway) = cluster(&scratch, 3).await;
+    let writer = nodes[0].client();
+    for _ in 0..3 {
+        let created = writer.create_bucket("photos", CreateBucket::default()).await;
+        let created = created.expect("created").bucket;
+        for _ in 0..2 {
+            let seen = gateway.client().bucket("photos").await.expect("read");
+            assert_eq!(seen.map(|bucket| bucket.settings.id), Some(created.settings.id));
+        }
+        writer.delete_bucket(&created).await.expect("deleted");
+    }
+    stop(&nodes).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_rows_on_nine_nodes_cost_no_reads_and_few_messages() {
     const ROWS: u128 = 50;

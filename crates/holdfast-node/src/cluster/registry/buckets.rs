@@ -153,14 +153,18 @@ impl ClusterClient {
         let ChangedEntry {
             entry,
             is_written,
+            tick,
             coordinator,
-            ..
         } = changed;
         let bucket = existing(entry.as_ref()).filter(|bucket| bucket.state == BucketState::Live);
         let bucket = bucket.ok_or(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::BucketDeleting,
         })?;
+        if is_written && bucket.deletions > 0 {
+            // A server that has cached the deleted bucket would apply its policy and settings to the new one.
+            self.await_holders(&bucket_row_key(name), tick).await;
+        }
         Ok(CreateBucketOutcome {
             bucket,
             created: is_written,
