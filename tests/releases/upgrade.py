@@ -183,8 +183,9 @@ def versioning_is_refused(upgraded: int) -> None:
 
 
 def audit_is_refused(upgraded: int) -> None:
-    logging = f"<BucketLoggingStatus><LoggingEnabled><TargetBucket>{BUCKET}</TargetBucket><TargetPrefix/></LoggingEnabled></BucketLoggingStatus>"
-    for url, api in zip(URLS[:upgraded], APIS):
+    target = f"<TargetBucket>{BUCKET}</TargetBucket><TargetPrefix/>"
+    logging = f"<BucketLoggingStatus><LoggingEnabled>{target}</LoggingEnabled></BucketLoggingStatus>"
+    for url, api in zip(URLS[:upgraded], APIS[:upgraded], strict=True):
         Client(url, BUCKET).ask("PUT", "logging", body=logging.encode(), key="").expect("503")
         status, _, body = api.ask("PUT", "/v1/audit")
         assert status == 503 and b"needs_upgrade" in body, (status, body)

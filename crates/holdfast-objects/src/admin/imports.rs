@@ -96,7 +96,7 @@ pub async fn start(
     let id = bucket.settings.id;
     let known = remotes::source_of(&backend.client, id).await?;
     if !bucket.settings.is_importing() || known.as_ref().is_some_and(|known| known != source) {
-        return Err(conflict(
+        return Err(RequestError::conflict(
             "bucket_exists",
             format!("the bucket {name} exists, and only a new bucket can be imported into"),
             "delete it first, or copy the objects with `holdfast sync`",
@@ -246,7 +246,11 @@ fn require_verified(report: &ImportReport, accepts_conflicts: bool) -> RequestRe
         _ => "no verification has found it equal to its source".to_owned(),
     };
     let message = format!("the import of {bucket} cannot be finished: {obstacle}");
-    Err(conflict("import_not_verified", message, "run `holdfast import finish`"))
+    Err(RequestError::conflict(
+        "import_not_verified",
+        message,
+        "run `holdfast import finish`",
+    ))
 }
 
 /// Makes every home refuse the copies that began before now (rule M4). Clients' writes are repeated (rule V4).
@@ -277,7 +281,7 @@ fn require_settled(backend: &Backend) -> RequestResult<()> {
         return Ok(());
     };
     let message = format!("an import can be verified only while all members are up and settled, but {why}");
-    Err(conflict(
+    Err(RequestError::conflict(
         "cluster_not_settled",
         message,
         "see `holdfast cluster status`, and try again when it is well",
@@ -326,12 +330,8 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ImportRepor
     Ok(report)
 }
 
-fn conflict(code: &'static str, message: String, what_to_do: &'static str) -> RequestError {
-    RequestError::refused(StatusCode::CONFLICT, code, message, what_to_do)
-}
-
 fn no_import(name: &str) -> RequestError {
-    conflict(
+    RequestError::conflict(
         "no_import",
         format!("the bucket {name} is not being imported"),
         "see `holdfast import status`",

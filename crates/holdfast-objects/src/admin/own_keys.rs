@@ -81,7 +81,11 @@ impl<'a> KeyOwner<'a> {
         key.expires_s = key.expires_s.into_iter().chain(creator.expires_s).min();
         key.user = Some(self.user.clone());
         if !create_key(self.backend, &key).await? {
-            return Err(conflict("key_exists", "the new id is taken".to_owned(), "try again"));
+            return Err(RequestError::conflict(
+                "key_exists",
+                "the new id is taken".to_owned(),
+                "try again",
+            ));
         }
         info!(
             user = &**self.user,
@@ -99,7 +103,11 @@ impl<'a> KeyOwner<'a> {
         require_versions_level(self.backend)?;
         if id == self.key_id {
             let message = "a user cannot delete the key with which it asks, because that could lock it out";
-            return Err(conflict("key_in_use", message.to_owned(), "ask with another key"));
+            return Err(RequestError::conflict(
+                "key_in_use",
+                message.to_owned(),
+                "ask with another key",
+            ));
         }
         // Reading first keeps a user from starting Paxos rounds on the keys of others.
         let found = self.backend.client.access_key(id).await?;
@@ -165,14 +173,14 @@ pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> B
 fn require_room(user: &str, stored: &[AccessKey], keys_max: u64) -> RequestResult<()> {
     let deleted = stored.iter().filter(|key| key.state == KeyState::Deleted).count() as u64;
     if stored.len() as u64 - deleted >= keys_max {
-        return Err(conflict(
+        return Err(RequestError::conflict(
             "too_many_keys",
             format!("the user {user} may have at most {keys_max} keys"),
             "delete one, or ask the operator to raise the user's limit of keys",
         ));
     }
     if deleted >= keys_max.saturating_mul(DELETED_PER_KEY_MAX) {
-        return Err(conflict(
+        return Err(RequestError::conflict(
             "too_many_keys",
             format!("the user {user} has used up {deleted} keys, and the cluster remembers each deleted one"),
             "ask the operator to raise the user's limit of keys, and use temporary keys for short jobs",
@@ -183,10 +191,6 @@ fn require_room(user: &str, stored: &[AccessKey], keys_max: u64) -> RequestResul
 
 fn denied(message: impl Into<String>, what_to_do: &'static str) -> RequestError {
     RequestError::refused(StatusCode::FORBIDDEN, "denied", message.into(), what_to_do)
-}
-
-fn conflict(error: &'static str, message: String, what_to_do: &'static str) -> RequestError {
-    RequestError::refused(StatusCode::CONFLICT, error, message, what_to_do)
 }
 
 #[cfg(test)]

@@ -40,6 +40,10 @@ impl RequestError {
         }
     }
 
+    pub(crate) fn conflict(code: &'static str, message: String, what_to_do: &'static str) -> Self {
+        Self::refused(StatusCode::CONFLICT, code, message, what_to_do)
+    }
+
     pub fn bad_request(message: impl Into<String>, what_to_do: &'static str) -> Self {
         Self::refused(StatusCode::BAD_REQUEST, "bad_request", message, what_to_do)
     }

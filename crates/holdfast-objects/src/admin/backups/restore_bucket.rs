@@ -17,7 +17,6 @@ use holdfast_s3::configuration::{ConfigurationKind, KINDS};
 use holdfast_s3::error::ErrorCode::KmsNotFound;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
-use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::info;
@@ -120,7 +119,11 @@ pub async fn start(
     }
     if !asked.activate.is_empty() {
         let message = format!("the restore of {name} is not finished, so its configurations cannot be activated");
-        return Err(conflict("restore_unfinished", message, "finish the restore first"));
+        return Err(RequestError::conflict(
+            "restore_unfinished",
+            message,
+            "finish the restore first",
+        ));
     }
     warnings.extend(review(backend, name, definition).await?);
     if !asked.dry_run {
@@ -159,7 +162,11 @@ pub async fn finish(backend: &Backend, name: &str, abandons: bool) -> RequestRes
         Some(claim) => claim,
         None => {
             let message = format!("no restore has begun in the bucket {name}");
-            return Err(conflict("no_restore", message, "check the name of the bucket"));
+            return Err(RequestError::conflict(
+                "no_restore",
+                message,
+                "check the name of the bucket",
+            ));
         }
     };
     // A repetition fences again, because the first attempt may have failed before every server knew of it.
@@ -212,20 +219,20 @@ fn require_own(
     match stored {
         Some(claim) if claim.is_abandoned => Err(abandoned(name)),
         Some(claim) if claim.source == wanted.source => Ok(()),
-        Some(RestoreClaim { source, .. }) => Err(conflict(
+        Some(RestoreClaim { source, .. }) => Err(RequestError::conflict(
             "bucket_exists",
             format!("the bucket {name} belongs to the restore of another backup or bucket: {source}"),
             "to continue that restore or to activate it, name its backup with `--backup ID`; otherwise choose another name with \
              `--bucket BUCKET --as NEW`",
         )),
         None if is_restoring && fits => Ok(()),
-        _ if is_restoring => Err(conflict(
+        _ if is_restoring => Err(RequestError::conflict(
             "bucket_exists",
             format!("the bucket {name} is being restored from another backup"),
             "choose another name with `--as`, or end that restore with `holdfast restore --abandon --bucket BUCKET` \
              and delete the bucket",
         )),
-        _ => Err(conflict(
+        _ => Err(RequestError::conflict(
             "bucket_exists",
             format!("the bucket {name} exists, and a restore only fills new buckets"),
             "choose another name with `--bucket BUCKET --as NEW`, or delete the bucket first",
@@ -445,12 +452,8 @@ fn is_client(registry: &Registry, cluster: &ClusterIdentity, name: &str) -> bool
         || (registry.access_keys()).any(|key| key.id == name || key.user.as_deref() == Some(name))
 }
 
-fn conflict(code: &'static str, message: String, what_to_do: &'static str) -> RequestError {
-    RequestError::refused(StatusCode::CONFLICT, code, message, what_to_do)
-}
-
 fn abandoned(name: &str) -> RequestError {
-    conflict(
+    RequestError::conflict(
         "restore_abandoned",
         format!("the restore of {name} was abandoned, so the bucket may lack objects"),
         "delete the bucket with `holdfast rb --force` and restore it again, or choose another name with `--as`",
