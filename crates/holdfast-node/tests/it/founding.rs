@@ -385,6 +385,20 @@ fn a_single_node_is_founded_without_a_network() {
     assert_eq!(stored.node, founding.identity.node);
 }
 
+/// The founder waited for all 256 nodes to register, and refused the cluster only then.
+#[test]
+fn more_members_than_a_layout_holds_are_refused_at_once() {
+    let scratch = TestDirectory::new();
+    let config = FoundConfig {
+        data: scratch.directory("f"),
+        nodes: 256,
+        description: describe("me", "127.0.0.1:9002"),
+        secret: None,
+    };
+    let refusal = Founder::open(config).err().map(|error| error.to_string());
+    assert!(refusal.is_some_and(|text| text.contains("1 to 255 members")));
+}
+
 /// Nodes could never start with a payload that cannot be read, so `compose` must be able to prevent
 /// the founding.
 #[test]

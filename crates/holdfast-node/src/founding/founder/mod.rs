@@ -6,7 +6,7 @@ mod registrar;
 pub(super) mod state;
 
 use super::proof::SharedSecret;
-use super::registration::{NODES_MAX, NodeDescription, Registration};
+use super::registration::{NodeDescription, Registration};
 use super::token::JoinToken;
 use super::{FoundedMember, FoundingError, SettingsError};
 use crate::founding::admission::JoinService;
@@ -16,6 +16,7 @@ use crate::identity::{IdentityError, NodeIdentity, files};
 use crate::peer::{Hello, PeerConfig, PeerConnections, PeerLimits, PeerReceiver};
 use crate::tls::authority::{generate_key, public_key};
 use bytes::Bytes;
+use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,10 +54,13 @@ impl Founder {
     /// Makes the authority and the token durable, or loads those of an earlier start.
     pub fn open(config: FoundConfig) -> Result<Self, FoundingError> {
         let expected = u32::try_from(config.nodes).unwrap_or(u32::MAX);
-        if config.nodes == 0 || config.nodes > NODES_MAX {
+        if config.nodes == 0 || config.nodes > MEMBERS_MAX {
             return Err(FoundingError::Settings(SettingsError::new(
-                format!("a cluster cannot be founded by {} nodes", config.nodes),
-                "choose a number from 1 to 1024 for --found",
+                format!(
+                    "a cluster has 1 to {MEMBERS_MAX} members, and cannot be founded by {}",
+                    config.nodes
+                ),
+                "choose such a number for --found or --cluster-of; each disk counts as a member",
             )));
         }
         config.description.check()?;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, MEMBERS_MAX, Member};
 use holdfast_core::types::ids::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
@@ -111,8 +111,14 @@ impl RunningNode {
             })
             .await;
         changed.map_err(|refusal| match refusal {
+            LayoutRefusal::TooLarge if self.layout().members().len() >= MEMBERS_MAX => {
+                ChallengeFailure::Refused(format!(
+                    "the cluster has {MEMBERS_MAX} members, which is the limit, and each disk and spare counts; \
+                     drain or remove a member first"
+                ))
+            }
             LayoutRefusal::TooLarge => {
-                ChallengeFailure::Refused("the cluster has too many members, or the name is too long".into())
+                ChallengeFailure::Refused("its name is too long; choose a shorter --name".into())
             }
             LayoutRefusal::NeedsUpgrade(older) => ChallengeFailure::Later(format!(
                 "member {} runs an earlier release; upgrade it",
