@@ -46,7 +46,8 @@ pub trait Completions: Send + Sync {
     /// once a later batch is durable. `Err`: some may be left.
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
 
-    /// A sync or a journal write failed, and the node must stop. Called once, and nothing is
+    /// A sync or a journal write failed, or the watchdog has given up on the disk, which can happen during
+    /// `Engine::open`. The node must stop. Called once, and nothing is
     /// reported as durable afterwards: after a failed sync the kernel may have dropped the pages,
     /// so that the next sync would succeed without them (Rebello et al., "Can Applications Recover
     /// from fsync Failures?", ATC 2020).
@@ -64,6 +65,9 @@ pub struct StoreFailure {
     pub comes_again: bool,
     /// The disk is full, or was in this run. A start may succeed once there is room.
     pub is_disk_full: bool,
+    /// A disk operation has not returned (rule K3). Whatever touches the disk may block for ever, and so may
+    /// dropping the engine.
+    pub is_hung: bool,
 }
 
 impl StoreFailure {
@@ -74,6 +78,7 @@ impl StoreFailure {
             cause: cause.to_string(),
             comes_again: false,
             is_disk_full: false,
+            is_hung: false,
         }
     }
 

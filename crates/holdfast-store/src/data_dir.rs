@@ -3,6 +3,7 @@
 //! ```text
 //! LOCK        locked with flock by the process that uses the directory; empty
 //! FORMAT      the format of the store; created last, so the rest is complete if it exists
+//! PROBE       one page that tests the disk (module `probe`); only with a watchdog
 //! rows/       fjall: all keyspaces and the journal
 //! segments/   chunks
 //! ```

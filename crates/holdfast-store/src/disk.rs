@@ -14,6 +14,8 @@ use std::path::Path;
 
 use rustix::fs::Advice;
 
+use crate::watchdog::Watchdog;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum WhichSync {
     /// The journal of the row store: before batches are reported as durable, and before a start
@@ -49,6 +51,17 @@ impl WhichSync {
         Self::Root,
         Self::Parent,
     ];
+
+    /// The words for this sync in a failure.
+    const fn doing(self) -> &'static str {
+        match self {
+            Self::Journal => "syncing the journal",
+            Self::SegmentData | Self::RecoveredSegment => "syncing a segment",
+            Self::DeadRecords => "syncing removed chunks",
+            Self::FormatData => "syncing the format file",
+            Self::SegmentDirectory | Self::Root | Self::Parent => "syncing a directory",
+        }
+    }
 
     /// Whether a running store repeats this sync, so that `unsafe_no_sync` omits it. The others
     /// happen once, when the store is opened: omitting them would save nothing, and could make the
@@ -89,6 +102,7 @@ impl std::fmt::Debug for SharedObserver {
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub(crate) unsafe_no_sync: bool,
+    pub(crate) watchdog: Watchdog,
     #[cfg(feature = "planted")]
     pub(crate) skip_sync: Option<WhichSync>,
     #[cfg(feature = "planted")]
@@ -157,7 +171,7 @@ impl Disk {
         }
         #[cfg(feature = "planted")]
         self.observe(|observer| observer.sync_begins(path));
-        sync()?;
+        self.watchdog.watch(which.doing(), sync)?;
         #[cfg(feature = "planted")]
         self.observe(|observer| observer.sync_ended(path));
         Ok(())

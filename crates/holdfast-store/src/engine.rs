@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ChunkId, Partition};
@@ -24,6 +25,7 @@ use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemoveJob, SegmentFi
 use crate::chunks::{entry_range, header_of, recover};
 use crate::completions::{ChunkSlice, Completions};
 use crate::data_dir::DataDir;
+use crate::disk::Disk;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
 use crate::loaded::LoadedRows;
@@ -31,10 +33,12 @@ use crate::loss::LossMarker;
 use crate::nowait::if_cached;
 use crate::open_error::OpenError;
 use crate::options::Options;
+use crate::probe;
 use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
+use crate::watchdog::{Watchdog, WatchdogOwner};
 use crate::write_queue::QueuedChange;
 
 /// The durable state of a node. Clones share it.
@@ -53,6 +57,7 @@ struct Shared {
     reader: Arc<ChunkReader>,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
+    distrusts_page_cache: bool,
     /// The threads that load rows.
     loaders: ReadPool,
     loads_from_disk: AtomicU64,
@@ -72,7 +77,7 @@ pub struct Statistics {
     /// Reads of rows that waited for the disk while they held the core's lock. Should stay near 0.
     pub blocking_reads: u64,
     /// How long the oldest read of a chunk has waited for the disk.
-    pub longest_chunk_wait: std::time::Duration,
+    pub longest_chunk_wait: Duration,
     pub cache_used_bytes: u64,
     pub cache_size_bytes: u64,
 }
@@ -84,14 +89,13 @@ impl Engine {
     }
 
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
-        let disk = options.disk();
-        let mut data_dir = DataDir::open(&disk, directory)?;
+        let (disk, mut data_dir, watchdog) = open_watched(directory, options, Arc::clone(&completions))?;
         let ballast = options.ballast.then(|| open_ballast(directory));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let loss = Arc::new(loss);
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
         let rows = Arc::new(rows.holding(data_dir.share_lock()));
-        let files = Arc::new(SegmentFiles::new(data_dir.segments()));
+        let files = Arc::new(SegmentFiles::new(data_dir.segments(), disk.watchdog.clone()));
         if data_dir.is_new {
             require_empty(&data_dir, &rows, &files)?;
         }
@@ -114,6 +118,8 @@ impl Engine {
             Arc::clone(&loss),
             Arc::clone(&completions),
         ));
+        let failing = Arc::clone(&syncer);
+        watchdog.0.report_to(move |failure| failing.fail_and_report(failure));
         let appender = Arc::new(ChunkAppender::new(
             options,
             Arc::clone(&files),
@@ -132,6 +138,7 @@ impl Engine {
             reader,
             completions,
             loss,
+            distrusts_page_cache: options.distrusts_page_cache,
             loaders: ReadPool::new("store-load", options),
             loads_from_disk: AtomicU64::new(0),
             blocking_reads: AtomicU64::new(0),
@@ -139,6 +146,7 @@ impl Engine {
         let mut threads = Threads {
             shared: Arc::clone(&shared),
             handles: Vec::new(),
+            watchdog,
         };
         threads
             .start(journal, tail)
@@ -245,7 +253,14 @@ impl Engine {
     /// that run ended as in a power cut, even if the kernel is the same (rule D2).
     #[must_use]
     pub fn may_have_lost_writes(&self) -> bool {
-        self.shared.loss.is_set()
+        self.shared.distrusts_page_cache || self.shared.loss.is_set()
+    }
+
+    /// How long the oldest running disk operation has taken so far. Zero without [`Options::operation_time_max`].
+    /// It never waits for the disk.
+    #[must_use]
+    pub fn longest_disk_wait(&self) -> Duration {
+        self.threads.watchdog.0.longest_wait()
     }
 
     /// Whether the store has ever held a row for which [`Options::needs_newest_format`] holds.
@@ -391,6 +406,27 @@ impl Storage for Engine {
     }
 }
 
+/// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
+/// it is not watched as a whole: the probe runs beside it.
+fn open_watched(
+    directory: &Path,
+    options: &Options,
+    completions: Arc<dyn Completions>,
+) -> Result<(Disk, DataDir, WatchdogOwner), OpenError> {
+    let open_error = |error| OpenError::from_io(directory, error);
+    let owner = Watchdog::start(options.operation_time_max, move |failure| completions.failed(failure));
+    let owner = owner.map_err(open_error)?;
+    let disk = Disk {
+        watchdog: owner.0.clone(),
+        ..options.disk()
+    };
+    let data_dir = owner.0.watch("opening the store", || DataDir::open(&disk, directory))?;
+    if let Some(time_max) = options.operation_time_max {
+        probe::start(directory, &owner.0, time_max).map_err(open_error)?;
+    }
+    Ok((disk, data_dir, owner))
+}
+
 /// Refuses a directory that has data but no `FORMAT` file. Without data, its creation was
 /// interrupted.
 fn require_empty(data_dir: &DataDir, rows: &RowStore, files: &SegmentFiles) -> Result<(), OpenError> {
@@ -413,6 +449,8 @@ fn require_empty(data_dir: &DataDir, rows: &RowStore, files: &SegmentFiles) -> R
 struct Threads {
     shared: Arc<Shared>,
     handles: Vec<JoinHandle<()>>,
+    /// Dropped after the threads have ended, so that it also watches their last sync.
+    watchdog: WatchdogOwner,
 }
 
 impl Threads {

@@ -18,7 +18,9 @@ mod disk;
 mod nowait;
 mod open_error;
 mod options;
+mod probe;
 mod read_pool;
+mod watchdog;
 
 // Layer: the data directory.
 mod ballast;

@@ -49,6 +49,11 @@ pub(crate) fn may_wait<T>(read: impl FnOnce() -> T) -> T {
     read()
 }
 
+/// Whether this thread is within [`if_cached`].
+pub(crate) fn is_cached_only() -> bool {
+    MODE.get() != ReadMode::MayWait
+}
+
 /// Whether a read within the present call of [`if_cached`] has missed. Its error means nothing.
 pub(crate) fn has_missed() -> bool {
     MODE.get() == ReadMode::Missed

@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_core::types::storage::Space;
 
 use crate::disk::Disk;
+use crate::watchdog::Watchdog;
 
 /// A test of a row's space, key and value.
 pub(crate) type RowTest = fn(Space, &[u8], &[u8]) -> bool;
@@ -47,6 +48,12 @@ pub struct Options {
     /// loses acknowledged writes; a killed process still loses none. Only for comparisons with
     /// stores that do the same.
     pub unsafe_no_sync: bool,
+    /// The store fails when a disk operation has taken this long, or reads keep failing, and it probes an idle disk
+    /// (rule K3). `None`: it waits for its disk for ever.
+    pub operation_time_max: Option<Duration>,
+    /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
+    /// unsynced writes although the kernel is the same.
+    pub distrusts_page_cache: bool,
     /// Omits one sync, to show that the power-cut test notices it.
     #[cfg(feature = "planted")]
     pub skip_sync: Option<crate::disk::WhichSync>,
@@ -71,6 +78,8 @@ impl Default for Options {
             on_idle: || {},
             needs_newest_format: |_, _, _| false,
             unsafe_no_sync: false,
+            operation_time_max: None,
+            distrusts_page_cache: false,
             #[cfg(feature = "planted")]
             skip_sync: None,
             #[cfg(feature = "planted")]
@@ -84,6 +93,7 @@ impl Options {
     pub(crate) fn disk(&self) -> Disk {
         Disk {
             unsafe_no_sync: self.unsafe_no_sync,
+            watchdog: Watchdog::default(),
             #[cfg(feature = "planted")]
             skip_sync: self.skip_sync,
             #[cfg(feature = "planted")]

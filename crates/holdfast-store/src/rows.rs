@@ -35,10 +35,11 @@ use crate::completions::StoreFailure;
 use crate::disk::Disk;
 use crate::journal;
 use crate::loss::LossMarker;
-use crate::nowait::has_missed;
+use crate::nowait::{has_missed, is_cached_only};
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
+use crate::watchdog::{Watchdog, WatchedCall};
 use hot::HotRows;
 
 /// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
@@ -134,6 +135,7 @@ pub(crate) struct RowStore {
     /// The cache may hold blocks, because something was read since it was emptied.
     cached: AtomicBool,
     stalls: AtomicU64,
+    watchdog: Watchdog,
     /// Dropped last. fjall deletes files when it closes, so the next start must not open them before.
     directory_lock: Option<Arc<File>>,
 }
@@ -174,6 +176,7 @@ impl RowStore {
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),
+            watchdog: disk.watchdog.clone(),
             directory_lock: None,
         })
     }
@@ -206,14 +209,34 @@ impl RowStore {
     }
 
     fn read(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        let stored = self.keyspace(id).get(key).map_err(|error| read_error(id, &error))?;
-        match stored {
+        let stored = self.watch_read(|| self.keyspace(id).get(key));
+        match stored.map_err(|error| self.read_failed(id, key, &error))? {
             None => Ok(None),
             Some(stored) => match row::decode(id.number(), key, &Bytes::from(stored)) {
                 Some(value) => Ok(Some(value)),
                 None => Err(corrupt(id, key)),
             },
         }
+    }
+
+    /// Reads of cached rows are the most frequent and do not wait, so the watchdog does not register them.
+    fn watch_read<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _call: Option<WatchedCall<'_>> = if is_cached_only() {
+            None
+        } else {
+            self.watchdog.begin("reading rows")
+        };
+        read()
+    }
+
+    fn read_failed(&self, id: KeyspaceId, key: &[u8], error: &fjall::Error) -> ReadError {
+        let sorted = read_error(id, error);
+        if let fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) = error
+            && sorted == ReadError::Io
+        {
+            self.watchdog.count_failed_read((id, key), error);
+        }
+        sorted
     }
 
     /// Visits the rows with `from <= key < to` in order, as they were when the scan began.
@@ -249,8 +272,8 @@ impl RowStore {
         // If set, rows before it are skipped.
         let mut target: Option<Vec<u8>> = None;
         let mut steps = 0;
-        while let Some(row) = rows.next() {
-            let (key, stored) = row.into_inner().map_err(|error| read_error(id, &error))?;
+        while let Some(row) = self.watch_read(|| rows.next().map(|row| row.into_inner())) {
+            let (key, stored) = row.map_err(|error| self.read_failed(id, from, &error))?;
             if let Some(wanted) = &target
                 && *key < **wanted
             {
@@ -320,7 +343,7 @@ impl RowStore {
             hot_changes.extend(hot_key.map(|key| (key, value)));
         }
         let begun = Instant::now();
-        let result = batch.commit();
+        let result = self.watchdog.watch("writing the journal", || batch.commit());
         for (key, value) in hot_changes {
             self.hot.changed(key, value.as_ref().filter(|_| result.is_ok()));
         }
@@ -347,6 +370,7 @@ impl RowStore {
 
     /// Whether fjall still works. It reports a failure of its threads only when it is called.
     pub(crate) fn check_health(&self) -> Result<(), StoreFailure> {
+        let _call = self.watchdog.begin("writing the journal");
         let asked = self.database.persist(PersistMode::Buffer);
         asked.map_err(|error| fatal("writing the journal", &error))
     }
@@ -429,6 +453,7 @@ fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
             cause: "the log has the reason of `lsm_tree` or `fjall`".to_owned(),
             comes_again: true,
             is_disk_full: false,
+            is_hung: false,
         },
         error => StoreFailure::once(doing, error),
     }

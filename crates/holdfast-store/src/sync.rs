@@ -81,6 +81,7 @@ pub(crate) struct Syncer {
     pub(crate) format: FormatFile,
     needs_newest_format: RowTest,
     failed: AtomicBool,
+    is_reported: AtomicBool,
     syncs: AtomicU64,
     idle_flush_after: Duration,
     on_idle: fn(),
@@ -104,6 +105,7 @@ impl Syncer {
             format,
             needs_newest_format: options.needs_newest_format,
             failed: AtomicBool::new(false),
+            is_reported: AtomicBool::new(false),
             syncs: AtomicU64::new(0),
             idle_flush_after: options.idle_flush_after,
             on_idle: options.on_idle,
@@ -174,6 +176,15 @@ impl Syncer {
         self.wake_up(&mut state);
     }
 
+    /// Like [`Self::fail`], but reports on the caller's thread, because the thread that syncs may hang.
+    pub(crate) fn fail_and_report(&self, failure: StoreFailure) {
+        let is_first = !self.is_reported.swap(true, Ordering::SeqCst);
+        self.fail(failure.clone());
+        if is_first {
+            self.completions.failed(failure);
+        }
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.failed.load(Ordering::SeqCst)
     }
@@ -214,7 +225,7 @@ impl Syncer {
                 Task::Fail(mut failure) => {
                     failure.is_disk_full = self.space.may_explain_failure();
                     // First the report: writing to a disk that fails may block for ever.
-                    self.completions.failed(failure);
+                    self.fail_and_report(failure);
                     // On a full disk the marker may need the room of the ballast.
                     self.space.ask();
                     return self.loss.set();

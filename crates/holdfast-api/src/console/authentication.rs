@@ -24,9 +24,13 @@ pub(crate) struct RestAuthenticator {
 
 impl RestAuthenticator {
     pub(crate) fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
+        let sessions = match config.worker {
+            Some(_) => Sessions::new(config.session_key).shared_at(&config.rest_advertise),
+            None => Sessions::new(config.session_key),
+        };
         Self {
             verifier: Authenticator::new(&config.for_backend(), backend),
-            sessions: Arc::new(Sessions::new(config.session_key)),
+            sessions: Arc::new(sessions),
             region: config.region.clone(),
         }
     }

@@ -6,7 +6,8 @@
 //!
 //! - A browser's session is bound to the origin secret of its console ([`super::csrf`]). The key of
 //!   the code depends on that secret, so the cookie alone opens nothing and reveals nothing about it.
-//! - A session lasts 15 minutes. Only the process that began it renews it, for at most 12 hours.
+//! - A session lasts 15 minutes. Only the process that began it renews it, for at most 12 hours. The workers
+//!   of one machine count as one process, because a browser cannot choose among them (rule K4).
 //! - A sign-out is stored in the registry ([`super::sign_outs`]). That needs a majority, so the node
 //!   also remembers it, and tells the others in a datagram, which may be lost.
 //! - Disabling or deleting an access key ends its sessions at the next request, on every node.
@@ -109,6 +110,16 @@ impl Sessions {
             ended: Mutex::new(BTreeMap::new()),
             signed_out: broadcast::Sender::new(64),
         }
+    }
+
+    /// Lets all workers behind this address renew each other's sessions.
+    pub(crate) fn shared_at(self, address: &str) -> Self {
+        let hash = blake3::derive_key(
+            "holdfast console machine",
+            &[&self.key[..], address.as_bytes()].concat(),
+        );
+        let process = u64::from_be_bytes(std::array::from_fn(|index| hash[index]));
+        Self { process, ..self }
     }
 
     /// `client` must be the same at each sign-in of a client. The ticket of a temporary key changes each
@@ -283,6 +294,14 @@ mod tests {
         let last = here.renew(&later, NOW_MS + RENEWABLE_MS - 1).unwrap();
         assert_eq!(last.until_ms, NOW_MS + RENEWABLE_MS);
         assert_eq!(here.renew(&later, NOW_MS + RENEWABLE_MS), None);
+    }
+
+    #[test]
+    fn the_workers_of_one_machine_renew_each_others_sessions() {
+        let [first, second, elsewhere] = ["a", "a", "b"].map(|host| Sessions::new(Some([7; 32])).shared_at(host));
+        let session = first.begin("AK1", "AK1".to_owned(), Absent, NOW_MS);
+        assert!(second.renew(&session, NOW_MS).is_some());
+        assert_eq!(elsewhere.renew(&session, NOW_MS), None);
     }
 
     #[test]

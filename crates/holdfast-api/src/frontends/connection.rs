@@ -11,6 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ProtocolVersion;
 
 use super::listen::AcceptedConnection;
+use super::shared_socket::Rebalancer;
 use crate::grpc::{self, GrpcApp};
 use crate::http::client_io::{ClientIo, ClientSocket, PendingContinue, ResponseTracker};
 use crate::http::tls::Acceptor;
@@ -52,6 +53,8 @@ pub(super) async fn serve(
         remote,
         proxies,
         permit,
+        is_shared_port,
+        rebalancer,
     } = accepted;
     let is_tls = tls.is_some();
     let stream = match tls {
@@ -81,24 +84,35 @@ pub(super) async fn serve(
         is_tls,
         tls_version,
         proxies,
+        is_shared_port,
         continue_first: PendingContinue::default(),
         answers: ResponseTracker::default(),
         stopping,
     };
     let io = ClientIo::new(stream, info.continue_first.clone(), info.answers.clone(), permit);
     match protocol {
-        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits).await,
-        Protocol::Rest(rest, grpc) => serve_rest(io, rest, grpc, info, limits).await,
+        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits, rebalancer).await,
+        Protocol::Rest(rest, grpc) => serve_rest(io, rest, grpc, info, limits, rebalancer).await,
     }
 }
 
-async fn serve_s3(io: TokioIo<ClientIo>, app: Arc<S3App>, info: ConnectionInfo, limits: ApiLimits) {
+async fn serve_s3(
+    io: TokioIo<ClientIo>,
+    app: Arc<S3App>,
+    info: ConnectionInfo,
+    limits: ApiLimits,
+    rebalancer: Option<Rebalancer>,
+) {
     let (remote, stopping) = (info.remote, info.stopping.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (app, info) = (Arc::clone(&app), info.of_request(request.headers_mut()));
+        let rebalancer = rebalancer.clone();
         async move {
             let version = request.version();
-            let response = app.handle(request, &info).await;
+            let mut response = app.handle(request, &info).await;
+            if let Some(rebalancer) = rebalancer {
+                rebalancer.end_keep_alive(version, &mut response);
+            }
             Ok::<Response<_>, Infallible>(info.stopping.end_keep_alive(version, response))
         }
     });
@@ -119,7 +133,14 @@ async fn serve_s3(io: TokioIo<ClientIo>, app: Arc<S3App>, info: ConnectionInfo, 
     }
 }
 
-async fn serve_rest(mut io: ClientIo, rest: Arc<RestApp>, grpc: Arc<GrpcApp>, info: ConnectionInfo, limits: ApiLimits) {
+async fn serve_rest(
+    mut io: ClientIo,
+    rest: Arc<RestApp>,
+    grpc: Arc<GrpcApp>,
+    info: ConnectionInfo,
+    limits: ApiLimits,
+    rebalancer: Option<Rebalancer>,
+) {
     let (remote, stopping) = (info.remote, info.stopping.clone());
     let detected = tokio::select! {
         detected = tokio::time::timeout(limits.header_timeout, io.detect_http_version()) => matches!(detected, Ok(Ok(()))),
@@ -131,14 +152,17 @@ async fn serve_rest(mut io: ClientIo, rest: Arc<RestApp>, grpc: Arc<GrpcApp>, in
     }
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (rest, grpc) = (Arc::clone(&rest), Arc::clone(&grpc));
-        let info = info.of_request(request.headers_mut());
+        let (info, rebalancer) = (info.of_request(request.headers_mut()), rebalancer.clone());
         async move {
             let version = request.version();
-            let response = if grpc::is_grpc(&request) {
+            let mut response = if grpc::is_grpc(&request) {
                 grpc.handle(request, &info).await
             } else {
                 rest.handle(request, &info).await
             };
+            if let Some(rebalancer) = rebalancer {
+                rebalancer.end_keep_alive(version, &mut response);
+            }
             Ok::<Response<_>, Infallible>(info.stopping.end_keep_alive(version, response))
         }
     });

@@ -11,12 +11,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_objects::backend::Backend;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use super::connection::{self, Protocol};
+use super::shared_socket::{Rebalancer, SharedSocket, Unfit};
 use crate::http::client_io::{self, ConnectionPermit};
 use crate::http::tls::{Acceptor, TlsError};
 use crate::http::{ApiLimits, ShutdownSignal, TrustedProxies, prometheus};
@@ -47,6 +49,14 @@ pub enum BindError {
         /// The cause.
         cause: std::io::Error,
     },
+    /// A socket from the launcher could not be used.
+    #[error("cannot use the launcher's socket for {front_end}: {cause}")]
+    Inherited {
+        /// Name of the API.
+        front_end: &'static str,
+        /// The cause.
+        cause: std::io::Error,
+    },
     /// No address was configured.
     #[error("no address is configured for {front_end}")]
     NoAddress {
@@ -69,6 +79,7 @@ impl BindError {
                 std::io::ErrorKind::AddrNotAvailable => "use an address of this machine, as shown by `ip addr`",
                 _ => "check the address",
             },
+            Self::Inherited { .. } => "if too many files are open, raise the limit; otherwise restart the server",
             Self::NoAddress { .. } => "configure an address for it",
             Self::Tls(error) => error.advice(),
         }
@@ -111,6 +122,19 @@ impl ConnectionLimit {
         Some((Arc::clone(&self.permits).try_acquire_owned().ok()?, of_rest))
     }
 
+    /// Whether [`Self::try_acquire`] would fail.
+    fn is_reached(&self, protocol: &Protocol) -> bool {
+        match protocol {
+            Protocol::S3(_) => self.permits.available_permits() <= self.reserved_for_rest,
+            Protocol::Rest(..) => {
+                self.permits
+                    .available_permits()
+                    .min(self.rest_permits.available_permits())
+                    == 0
+            }
+        }
+    }
+
     /// Acquires permission to reject a connection with a response.
     fn reject(&self, tls: bool) -> Option<OwnedSemaphorePermit> {
         let rejections = if tls { &self.tls_rejections } else { &self.rejections };
@@ -118,10 +142,40 @@ impl ConnectionLimit {
     }
 }
 
+/// A listening socket.
+enum Socket {
+    /// Only this process accepts from it.
+    Own(TcpListener),
+    /// All workers accept from it. The backend tells whether this one is fit.
+    Shared(SharedSocket, Arc<Backend>),
+}
+
+impl Socket {
+    /// `reluctance` is the reason, if any, that the accept loop itself has to leave connections to other workers.
+    async fn accept(
+        &mut self,
+        open_count: usize,
+        reluctance: impl Fn() -> Option<Unfit>,
+    ) -> std::io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Self::Own(socket) => socket.accept().await,
+            Self::Shared(socket, backend) => socket.accept(open_count, || Unfit::of(backend).max(reluctance())).await,
+        }
+    }
+
+    /// A connection that an unfit worker has taken is kept alive, because no other worker would serve it better.
+    fn rebalancer(&self) -> Option<Rebalancer> {
+        match self {
+            Self::Shared(_, backend) if Unfit::of(backend).is_none() => Some(Rebalancer(Arc::clone(backend))),
+            Self::Shared(..) | Self::Own(_) => None,
+        }
+    }
+}
+
 /// The sockets of one API.
 pub(super) struct Listener {
     front_end: &'static str,
-    sockets: Vec<TcpListener>,
+    sockets: Vec<Socket>,
 }
 
 impl Listener {
@@ -133,7 +187,7 @@ impl Listener {
                 address: *address,
                 cause,
             })?;
-            sockets.push(socket);
+            sockets.push(Socket::Own(socket));
         }
         if sockets.is_empty() {
             return Err(BindError::NoAddress { front_end });
@@ -141,10 +195,29 @@ impl Listener {
         Ok(Self { front_end, sockets })
     }
 
+    /// Accepts from duplicates of the sockets that a launcher has opened (rule K4).
+    pub(super) fn inherit(
+        front_end: &'static str,
+        shared: &std::net::TcpListener,
+        own: Option<&std::net::TcpListener>,
+        backend: &Arc<Backend>,
+    ) -> Result<Self, BindError> {
+        let duplicate = |socket: &std::net::TcpListener| socket.set_nonblocking(true).and_then(|()| socket.try_clone());
+        let shared = duplicate(shared).and_then(SharedSocket::new);
+        let shared = shared.map(|socket| Socket::Shared(socket, Arc::clone(backend)));
+        let own = own.map(|own| duplicate(own).and_then(TcpListener::from_std).map(Socket::Own));
+        let sockets = std::iter::once(shared).chain(own).collect::<Result<_, _>>();
+        let sockets = sockets.map_err(|cause| BindError::Inherited { front_end, cause })?;
+        Ok(Self { front_end, sockets })
+    }
+
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.sockets
             .iter()
-            .filter_map(|socket| socket.local_addr().ok())
+            .filter_map(|socket| match socket {
+                Socket::Own(socket) => socket.local_addr().ok(),
+                Socket::Shared(socket, _) => socket.local_addr().ok(),
+            })
             .collect()
     }
 
@@ -175,7 +248,7 @@ impl Listener {
 
 async fn accept(
     front_end: &'static str,
-    socket: TcpListener,
+    mut socket: Socket,
     protocol: Protocol,
     tls: Option<Acceptor>,
     proxies: TrustedProxies,
@@ -185,9 +258,13 @@ async fn accept(
     let drain = limit.limits.drain_timeout;
     let mut connections = JoinSet::new();
     let mut failures = AcceptErrors::default();
+    let reluctance = || {
+        let at_limit = limit.is_reached(&protocol).then_some(Unfit::AtConnectionLimit);
+        at_limit.or_else(|| stopping.is_announced().then_some(Unfit::Draining))
+    };
     loop {
         let accepted = tokio::select! {
-            accepted = socket.accept() => accepted,
+            accepted = socket.accept(connections.len(), reluctance) => accepted,
             () = stopping.requested() => break,
             // Collect finished tasks, so that their results do not accumulate.
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
@@ -209,6 +286,8 @@ async fn accept(
                 remote,
                 proxies,
                 permit,
+                is_shared_port: matches!(socket, Socket::Shared(..)),
+                rebalancer: socket.rebalancer(),
             };
             let (protocol, tls, stopping) = (protocol.clone(), tls.clone(), stopping.clone());
             connections.spawn(connection::serve(connection, protocol, tls, limit.limits, stopping));
@@ -238,6 +317,8 @@ pub(super) struct AcceptedConnection {
     /// `Some` if the connection comes from a trusted proxy.
     pub(super) proxies: Option<TrustedProxies>,
     pub(super) permit: ConnectionPermit,
+    pub(super) is_shared_port: bool,
+    pub(super) rebalancer: Option<Rebalancer>,
 }
 
 /// Limits log lines about failed accepts, which can fail ten times a second.

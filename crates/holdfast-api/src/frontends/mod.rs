@@ -2,14 +2,18 @@
 //!
 //! [`Frontends::bind`] opens both ports, so that a conflict is detected before anything else starts.
 //! [`Frontends::run`] serves until shutdown, and then gives running requests time to finish. `listen`
-//! accepts connections, and `connection` serves each in one task, which also runs the handlers.
+//! accepts connections, and `connection` serves each in one task, which also runs the handlers. A worker opens no
+//! port, but shares those of its launcher with the other workers (`shared_socket`).
 //!
 //! S3 uses HTTP/1.1 only, as AWS does: with HTTP/2, an SDK sends all parallel parts over one
 //! connection, which is slower. REST accepts both versions, and gRPC shares its port.
 
 mod connection;
 mod listen;
+mod shared_socket;
 
+pub use crate::rest::OwnMetrics;
+pub use crate::status::watch::FailureReporter;
 pub use listen::BindError;
 
 use std::net::SocketAddr;
@@ -38,6 +42,7 @@ const USAGE_SAVED_WITHIN: Duration = Duration::from_secs(1);
 pub struct Frontends {
     backend: Arc<Backend>,
     watch: Arc<WatchState>,
+    own_metrics: OwnMetrics,
     s3: FrontendPort,
     rest: FrontendPort,
     tls: Option<TlsReloader>,
@@ -73,14 +78,23 @@ impl Frontends {
                 .transpose()
                 .map_err(BindError::Tls)
         };
+        let (s3_listener, listener) = match &config.worker {
+            None => (
+                Listener::bind("S3", &config.s3_addresses).await?,
+                Listener::bind("REST", &config.rest_addresses).await?,
+            ),
+            Some(worker) => (
+                Listener::inherit("S3", &worker.s3, None, &backend)?,
+                Listener::inherit("REST", &worker.rest, Some(&worker.own_rest), &backend)?,
+            ),
+        };
         let s3 = FrontendPort {
-            listener: Listener::bind("S3", &config.s3_addresses).await?,
+            listener: s3_listener,
             protocol: Protocol::S3(Arc::new(S3App::new(&config, Arc::clone(&backend)))),
             tls: acceptor(Alpn::Http1)?,
         };
-        let listener = Listener::bind("REST", &config.rest_addresses).await?;
         let rest_app = RestApp::new(&config, Arc::clone(&backend), tls.clone());
-        let watch = Arc::clone(&rest_app.watch);
+        let (watch, own_metrics) = (Arc::clone(&rest_app.watch), rest_app.own_metrics.clone());
         let grpc_app = GrpcApp::new(&config, Arc::clone(&backend), Arc::clone(&rest_app.watch));
         let rest = FrontendPort {
             listener,
@@ -90,6 +104,7 @@ impl Frontends {
         Ok(Self {
             backend,
             watch,
+            own_metrics,
             s3,
             rest,
             tls,
@@ -111,10 +126,22 @@ impl Frontends {
         self.rest.listener.addresses()
     }
 
+    /// The source of the page with which a worker answers another that gathers metrics.
+    #[must_use]
+    pub fn own_metrics(&self) -> OwnMetrics {
+        self.own_metrics.clone()
+    }
+
     /// Reloads certificate and key on request. `None` without TLS.
     #[must_use]
     pub fn tls_reloader(&self) -> Option<TlsReloader> {
         self.tls.clone()
+    }
+
+    /// Tells the other members why this one ends, if its disk fails.
+    #[must_use]
+    pub fn failure_reporter(&self) -> FailureReporter {
+        FailureReporter(Arc::clone(&self.watch))
     }
 
     /// The signal by which a shutdown is announced before the ports close.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_objects::backend::BackendConfig;
 use holdfast_s3::website::WebsiteHosts;
 
-use super::{HostDisks, TrustedProxies};
+use super::{HostDisks, TrustedProxies, WorkerConfig};
 
 /// Configuration of the API servers.
 #[derive(Clone, Debug)]
@@ -52,6 +52,8 @@ pub struct ApiConfig {
     pub disks: HostDisks,
     /// Limits for clients.
     pub limits: ApiLimits,
+    /// `Some` in a worker, which accepts from the sockets in it and binds no address.
+    pub worker: Option<WorkerConfig>,
 }
 
 /// Paths of certificate and key.
@@ -145,6 +147,7 @@ impl Default for ApiConfig {
             tls: None,
             disks: HostDisks::default(),
             limits: ApiLimits::default(),
+            worker: None,
         }
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) tls_version: Option<&'static str>,
     /// `Some` if the connection comes from a trusted proxy.
     pub(crate) proxies: Option<TrustedProxies>,
+    /// Whether the client has connected to a port that several workers share.
+    pub(crate) is_shared_port: bool,
     pub(crate) continue_first: PendingContinue,
     pub(crate) answers: ResponseTracker,
     pub(crate) stopping: ShutdownSignal,

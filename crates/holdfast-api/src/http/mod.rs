@@ -18,6 +18,7 @@ mod request_kind;
 mod request_stats;
 mod shutdown;
 pub(crate) mod tls;
+mod worker;
 mod wrong_port;
 
 pub use access_log::{ACCESS_TARGET, RequestInfo};
@@ -35,6 +36,7 @@ pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use request_stats::{RequestStats, request_stats};
 pub use shutdown::ShutdownSignal;
 pub use tls::{TlsError, TlsReloader};
+pub use worker::{SiblingPages, Siblings, WorkerConfig};
 pub(crate) use wrong_port::OtherPort;
 
 /// Log directives to append to the user's filter. At lower levels, these libraries may log the

@@ -43,10 +43,14 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::console::{self, RestAuthenticator, provider_sign_in, sign_in};
-use crate::http::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, TlsReloader};
+use crate::http::{
+    AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, Siblings, TlsReloader,
+};
 use crate::problem::{ApiResult, Problem};
 use crate::status::watch::{ClusterWatch, WatchState};
 use verified::VerifiedBody;
+
+pub use cluster::metrics::OwnMetrics;
 
 /// Carries causal contexts in requests and responses (rule D8).
 pub(crate) const CONTEXT: HeaderName = HeaderName::from_static("holdfast-context");
@@ -69,6 +73,9 @@ pub struct RestApp {
     backend: Arc<Backend>,
     /// Shared with gRPC, so that both judge the cluster's health by the same reports.
     pub(crate) watch: Arc<WatchState>,
+    pub(crate) own_metrics: OwnMetrics,
+    /// The other workers, if this server is one.
+    siblings: Option<Arc<dyn Siblings>>,
     authenticator: Arc<RestAuthenticator>,
     s3_port: OtherPort,
     header_bytes_max: usize,
@@ -105,10 +112,17 @@ impl RestApp {
             website_hosts: config.website_hosts.clone(),
             orphans: cluster::metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
-            watch: ClusterWatch::begin(Arc::clone(&backend), Arc::clone(&authenticator.sessions), tls),
+            watch: ClusterWatch::begin(
+                Arc::clone(&backend),
+                Arc::clone(&authenticator.sessions),
+                tls,
+                config.disks.clone(),
+            ),
         });
         Self {
             watch: Arc::clone(shared.watch.state()),
+            own_metrics: OwnMetrics(Arc::downgrade(&shared)),
+            siblings: config.worker.as_ref().map(|worker| Arc::clone(&worker.siblings)),
             router: router(shared).merge(console_router(Arc::clone(&authenticator))),
             backend,
             authenticator,
@@ -222,6 +236,9 @@ impl RestApp {
         }
         if !head.uri.path().starts_with("/v1/") || head.uri.path() == openapi::PATH {
             head.extensions.insert(connection.stopping.clone());
+            if let Some(siblings) = self.siblings.as_ref().filter(|_| connection.is_shared_port) {
+                head.extensions.insert(Arc::clone(siblings));
+            }
             return Ok(Request::from_parts(head, Body::new(body)));
         }
         if head.uri.path().starts_with(objects::transfers::PATH) {

@@ -99,7 +99,11 @@ impl GossipSocket {
     /// Opens the socket and starts to receive. Must be called within a tokio runtime. Fails when
     /// the port cannot be opened.
     pub fn start(config: GossipConfig, receiver: Arc<dyn DatagramReceiver>) -> io::Result<Self> {
-        let socket = UdpSocket::bind(config.address)?;
+        Self::start_on(UdpSocket::bind(config.address)?, config, receiver)
+    }
+
+    /// Like [`Self::start`], on a socket that is bound already.
+    pub fn start_on(socket: UdpSocket, config: GossipConfig, receiver: Arc<dyn DatagramReceiver>) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         let listening = tokio::net::UdpSocket::from_std(socket.try_clone()?)?;
         let (lookups, wanted) = mpsc::channel(LOOKUPS_MAX);

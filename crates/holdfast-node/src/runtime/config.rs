@@ -31,7 +31,8 @@ pub struct RuntimeConfig {
     pub disk_lost: Option<LostDiskPolicy>,
     /// The secret that all nodes were given, if there is one.
     pub join_secret_file: Option<JoinSecretFile>,
-    /// Called when the node must stop.
+    /// Called when the node must stop. If the disk hangs, it is called on a thread of the store, even during the start,
+    /// and must end the process itself: every thread of tokio may be blocked.
     pub on_stop: Box<dyn Fn(StopReason) + Send + Sync>,
     /// Called each time the node becomes idle: no input for some seconds, and nothing in flight. It runs
     /// on a blocking thread of the runtime.

@@ -416,18 +416,23 @@ impl PeerReceiver for PeerEvents {
 pub(super) struct StoreEvents {
     inner: OnceLock<Weak<Inner>>,
     synced: watch::Sender<Result<WriteSeq, StoreFailure>>,
-}
-
-impl Default for StoreEvents {
-    fn default() -> Self {
-        Self {
-            inner: OnceLock::new(),
-            synced: watch::Sender::new(Ok(WriteSeq(0))),
-        }
-    }
+    on_stop: Arc<dyn Fn(StopReason) + Send + Sync>,
 }
 
 impl StoreEvents {
+    pub(super) fn new(on_stop: Arc<dyn Fn(StopReason) + Send + Sync>) -> Self {
+        Self {
+            inner: OnceLock::new(),
+            synced: watch::Sender::new(Ok(WriteSeq(0))),
+            on_stop,
+        }
+    }
+
+    /// The failure of the store, if its disk hangs.
+    pub(super) fn hang(&self) -> Option<StoreFailure> {
+        self.synced.borrow().clone().err().filter(|failure| failure.is_hung)
+    }
+
     pub(super) fn attach(&self, inner: &Arc<Inner>) {
         let _ = self.inner.set(Arc::downgrade(inner));
         // The core must also learn what happened before it was attached.
@@ -488,6 +493,9 @@ impl Completions for StoreEvents {
         let _ = self.synced.send_replace(Err(failure.clone()));
         if let Some(inner) = self.inner.get().and_then(Weak::upgrade) {
             inner.stop_by_itself(StopReason::StoreFailed(failure));
+        } else if failure.is_hung {
+            // The start is blocked by the disk, so it cannot return this failure.
+            (self.on_stop)(StopReason::StoreFailed(failure));
         }
     }
 }

@@ -40,6 +40,7 @@ pub use shutdown::StopError;
 pub use start_error::StartError;
 
 use std::collections::HashMap;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, PoisonError, Weak};
@@ -134,7 +135,7 @@ struct Inner {
     /// Datagrams from the front ends of other members.
     datagrams: broadcast::Sender<(NodeId, Bytes)>,
     store_events: Arc<driver::StoreEvents>,
-    on_stop: Box<dyn Fn(StopReason) + Send + Sync>,
+    on_stop: Arc<dyn Fn(StopReason) + Send + Sync>,
     on_idle: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -149,10 +150,28 @@ impl RunningNode {
     /// Opens the store, starts the core and connects to the other members. Must be called within a
     /// tokio runtime.
     pub async fn start(config: RuntimeConfig, listener: Arc<TcpListener>) -> Result<Self, StartError> {
+        Self::assemble(config, listener, None).await
+    }
+
+    /// Like [`Self::start`], with the UDP socket of the node port, which a launcher has opened (rule K4).
+    pub async fn start_on(
+        config: RuntimeConfig,
+        listener: Arc<TcpListener>,
+        gossip: UdpSocket,
+    ) -> Result<Self, StartError> {
+        Self::assemble(config, listener, Some(gossip)).await
+    }
+
+    async fn assemble(
+        mut config: RuntimeConfig,
+        listener: Arc<TcpListener>,
+        gossip: Option<UdpSocket>,
+    ) -> Result<Self, StartError> {
         let cluster = ClusterSpec::decode(&config.identity.layout).map_err(StartError::ClusterFile)?;
         let (me, now_ms) = (config.identity.node, unix_ms());
         let keys = keys::NodeKeys::load(config.data.clone(), &config.identity)?;
-        let completions = Arc::new(driver::StoreEvents::default());
+        let on_stop = Arc::from(std::mem::replace(&mut config.on_stop, Box::new(drop)));
+        let completions = Arc::new(driver::StoreEvents::new(Arc::clone(&on_stop)));
         let (mut engine, had) = open_store(
             &config.data,
             config.store.clone(),
@@ -211,15 +230,13 @@ impl RunningNode {
             store_events: completions.clone(),
             events: Mutex::new(Some(broadcast::Sender::new(EVENTS_BUFFERED_MAX))),
             datagrams: broadcast::Sender::new(datagram::DATAGRAMS_KEPT_MAX),
-            on_stop: config.on_stop,
+            on_stop,
             on_idle: config.on_idle,
         });
         inner.log_unreadable_rows(entries_unreadable);
         let layouts = inner.layout.subscribe();
         completions.attach(&inner);
-        let address = listener.local_addr();
-        let address = address.map_err(StartError::NodePort)?;
-        inner.gossip(address)?;
+        inner.gossip(listener.local_addr().map_err(StartError::NodePort)?, gossip)?;
         tokio::spawn(timer::run(Arc::downgrade(&inner)));
         let client = ClusterClient::new(
             inner.clone(),

@@ -58,6 +58,9 @@ impl RunningNode {
         let mut last_effects = Vec::new();
         let begun = Instant::now();
         let seq = loop {
+            if let Some(hang) = self.inner.store_events.hang() {
+                return Err(StopError::StoreFailed(hang));
+            }
             if let Some(seq) = self.stop_core(cause, &mut last_effects)? {
                 break seq;
             }
@@ -106,7 +109,7 @@ async fn last_sync(store: &StoreEvents, seq: WriteSeq) -> Result<(), StopError> 
 /// lost writes.
 ///
 /// Zero never counts as the same kernel. It stands for a system that does not tell the id, and for
-/// a disk that lost writes which this kernel had accepted.
+/// a disk that lost writes which this kernel had accepted, or that may have been mounted again (rule K3).
 pub(super) fn kernel_id(engine: &Engine) -> [u8; 16] {
     if engine.may_have_lost_writes() {
         return [0; 16];
@@ -139,6 +142,7 @@ mod tests {
         data: PathBuf,
         identity: NodeIdentity,
         listener: Arc<TcpListener>,
+        store: holdfast_store::Options,
     }
 
     impl Alone {
@@ -165,6 +169,7 @@ mod tests {
                 data,
                 identity: founded.remove(0).identity,
                 listener: Arc::new(listener),
+                store: holdfast_store::Options::default(),
             }
         }
 
@@ -184,7 +189,7 @@ mod tests {
                 data: self.data.clone(),
                 identity: self.identity.clone(),
                 addresses: None,
-                store: holdfast_store::Options::default(),
+                store: self.store.clone(),
                 gc: Default::default(),
                 repair_intervals: Default::default(),
                 body_bytes_max: BODY_BYTES_MAX,
@@ -220,7 +225,7 @@ mod tests {
     /// ever, no supervisor would restart it.
     #[tokio::test(start_paused = true)]
     async fn the_wait_for_the_last_sync_ends() {
-        let store = StoreEvents::default();
+        let store = StoreEvents::new(Arc::new(drop));
         assert_eq!(last_sync(&store, WriteSeq(1)).await, Err(StopError::NotSynced));
         store.synced(WriteSeq(1));
         assert_eq!(last_sync(&store, WriteSeq(1)).await, Ok(()));
@@ -230,8 +235,9 @@ mod tests {
     /// again that others know.
     #[tokio::test]
     async fn an_end_is_unclean_if_the_disk_lost_writes() {
-        for is_lost in [false, true] {
-            let alone = Alone::found(if is_lost { "lost" } else { "killed" }).await;
+        for (name, is_lost, is_worker) in [("killed", false, false), ("lost", true, false), ("worker", false, true)] {
+            let mut alone = Alone::found(name).await;
+            alone.store.distrusts_page_cache = is_worker;
             drop(alone.start().await);
             let note = alone.data.join("store/LOSS");
             if is_lost {
@@ -243,7 +249,7 @@ mod tests {
             // Row format in docs/internals/format.md: the number of this start, then that of the last start
             // after an unclean end.
             let (boot, unclean_boot) = (&row[9..17], &row[17..25]);
-            assert_eq!(boot == unclean_boot, is_lost);
+            assert_eq!(boot == unclean_boot, is_lost || is_worker);
             assert!(!note.exists(), "the node has taken note of it");
         }
     }

@@ -430,6 +430,7 @@ impl ChunkAppender {
             self.finish(tail, group).map_err(AppendError::Failed)?;
             self.seal(tail).map_err(AppendError::Failed)?;
         }
+        let _call = self.disk.watchdog.begin("writing a chunk");
         if tail.open.is_none() {
             self.create(tail).map_err(refused)?;
         }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::SegmentNumber;
 use super::record::SEGMENT_HEADER_BYTES;
 use super::remove::ChunksBeingRemoved;
+use crate::watchdog::Watchdog;
 
 /// Segments that stay open. With the default size these are 64 GiB of chunks, and far fewer than
 /// the 1,024 descriptors that a process usually has.
@@ -29,14 +30,16 @@ pub(crate) struct SegmentFiles {
     open: Mutex<OpenSegments>,
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
+    pub(super) watchdog: Watchdog,
 }
 
 impl SegmentFiles {
-    pub(crate) fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(directory: PathBuf, watchdog: Watchdog) -> Self {
         Self {
             directory,
             open: Mutex::default(),
             being_removed: ChunksBeingRemoved::default(),
+            watchdog,
         }
     }
 

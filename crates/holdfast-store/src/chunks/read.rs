@@ -116,6 +116,7 @@ impl ChunkReader {
             self.admission.count_direct_read(location, from);
         }
         let blocks = Blocks::around(location, from, length);
+        let _call = self.files.watchdog.begin("reading a chunk");
         let (path, file) = (
             self.files.path(location.segment),
             self.files.get(location.segment).ok()?,
@@ -183,15 +184,23 @@ pub(super) fn read_range(
     }
     let blocks = Blocks::around(location, from, length);
     let (place, mut buffer) = (blocks.place, BodyBuffer::new(blocks.bytes, 0));
-    let result = files
-        .get(location.segment)
-        .and_then(|file| file.read_exact_at(buffer.spare(blocks.bytes), place));
+    let read = || {
+        files
+            .get(location.segment)?
+            .read_exact_at(buffer.spare(blocks.bytes), place)
+    };
+    let result = files.watchdog.watch("reading a chunk", read);
     if let Err(error) = result {
         error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
         return Err(match error.kind() {
             // The index proves that these bytes were durable, so a missing or short file is damage.
             io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => ReadError::Corrupt,
-            _ => ReadError::Io,
+            _ => {
+                files
+                    .watchdog
+                    .count_failed_read((location.segment.0, location.offset), &error);
+                ReadError::Io
+            }
         });
     }
     buffer.advance(blocks.bytes);

@@ -124,6 +124,7 @@ impl ChunkAppender {
             };
             entries.push((KeyspaceId::Chunks, index::entry_key(*partition, *id), None));
             let Some(location) = location else { continue };
+            let _call = self.disk.watchdog.begin("removing a chunk");
             let file = match touched.remove(&location.segment) {
                 Some(file) => file,
                 None => match open_for_holes(&self.files.path(location.segment)) {

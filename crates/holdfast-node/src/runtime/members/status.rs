@@ -1,6 +1,7 @@
 //! Membership as gossip sees it, and the status of this node for front ends and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -35,8 +36,12 @@ impl DatagramReceiver for DatagramRouter {
 }
 
 impl Inner {
-    /// Opens the socket for gossip, on the address of the node port.
-    pub(in crate::runtime) fn gossip(self: &Arc<Self>, address: std::net::SocketAddr) -> Result<(), StartError> {
+    /// Starts to gossip. Without a socket, it opens one on the address of the node port.
+    pub(in crate::runtime) fn gossip(
+        self: &Arc<Self>,
+        address: SocketAddr,
+        socket: Option<UdpSocket>,
+    ) -> Result<(), StartError> {
         let config = GossipConfig {
             node: self.identity.node,
             keys: self.keys.keyring().gossip_keys(),
@@ -44,7 +49,8 @@ impl Inner {
             members: self.address_book.peers().into_iter().collect(),
         };
         let inner = Arc::downgrade(self);
-        let gossip_socket = GossipSocket::start(config, Arc::new(DatagramRouter { inner }))
+        let gossip_socket = (socket.map_or_else(|| UdpSocket::bind(address), Ok))
+            .and_then(|socket| GossipSocket::start_on(socket, config, Arc::new(DatagramRouter { inner })))
             .map_err(|error| StartError::Gossip { address, error })?;
         let _ = self.gossip_socket.set(gossip_socket);
         Ok(())
@@ -172,6 +178,19 @@ impl RunningNode {
     pub fn longest_load_wait(&self) -> Duration {
         let since_us = self.load().waiting_for_rows_since_us;
         Duration::from_micros(since_us.map_or(0, |since_us| self.inner.mono_us().saturating_sub(since_us)))
+    }
+
+    /// How long the oldest disk operation of any kind has taken so far. Zero unless the store has a watchdog
+    /// (rule K3). It does not lock the core, which a hung disk may block.
+    #[must_use]
+    pub fn longest_disk_wait(&self) -> Duration {
+        self.inner.engine.longest_disk_wait()
+    }
+
+    /// Whether this node takes no further input, because it has failed or is shutting down.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        self.inner.stopping.load(std::sync::atomic::Ordering::Acquire)
     }
 
     /// Progress of scrubs and comparisons.

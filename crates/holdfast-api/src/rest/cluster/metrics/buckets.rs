@@ -7,6 +7,9 @@ use holdfast_objects::server::load::{RequestKind, RequestOutcome};
 use super::COUNTED_WITHIN;
 use super::page::MetricsPage;
 
+/// Begins the name of every family that names buckets.
+pub(super) const FAMILY_PREFIX: &str = "holdfast_bucket_";
+
 pub(super) fn write_requests(page: &mut MetricsPage, backend: &Backend) {
     let buckets = backend.load.by_bucket();
     let mut requests = Vec::new();

@@ -3,8 +3,10 @@
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
 mod buckets;
+mod disks;
 mod imports;
 mod layout;
+mod merge;
 mod orphans;
 mod page;
 mod process;
@@ -12,6 +14,8 @@ mod replication;
 mod store;
 mod users;
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Extension;
@@ -29,10 +33,10 @@ use http::header::CONTENT_TYPE;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::http::{metrics_page, request_stats};
-use crate::rest::App;
+use crate::http::{Siblings, metrics_page, request_stats};
 use crate::rest::problem_responses::BadRequest;
 use crate::rest::query::Query;
+use crate::rest::{App, RestState};
 use crate::status::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
 use crate::status::view_json::{soundness_name, state_name};
 use page::MetricsPage;
@@ -62,8 +66,68 @@ pub(crate) struct MetricsQuery {
 pub(crate) async fn read(
     State(app): App,
     caller: Option<Extension<Caller>>,
+    siblings: Option<Extension<Arc<dyn Siblings>>>,
     Query(query): Query<MetricsQuery>,
 ) -> Response {
+    // Anonymous clients must neither learn the names of buckets nor make the whole cluster count objects.
+    let names_buckets = caller.is_some();
+    let servers = async {
+        match &siblings {
+            Some(Extension(siblings)) => gathered_page(&app, siblings.as_ref(), names_buckets).await,
+            None => own_page(&app, names_buckets).await,
+        }
+    };
+    let mut sizes = MetricsPage(String::new());
+    let counting = async {
+        if let Some(caller) = caller.filter(|_| query.sizes != Some(false)) {
+            buckets::write_sizes(&mut sizes, &app.backend).await;
+            users::write(&mut sizes, &app.backend, &caller).await;
+        }
+    };
+    let (page, ()) = tokio::join!(servers, counting);
+    (
+        [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
+        page + &sizes.0,
+    )
+        .into_response()
+}
+
+/// Writes a worker's own page for another worker, which gathers the pages of all.
+#[derive(Clone)]
+pub struct OwnMetrics(pub(crate) Weak<RestState>);
+
+impl OwnMetrics {
+    /// The page names buckets, so it must not reach a client as it is. Empty after the front ends have ended.
+    pub async fn page(&self) -> String {
+        match self.0.upgrade() {
+            Some(app) => own_page(&app, true).await,
+            None => String::new(),
+        }
+    }
+}
+
+/// The pages of all workers as one.
+async fn gathered_page(app: &RestState, siblings: &dyn Siblings, names_buckets: bool) -> String {
+    let (own, others) = tokio::join!(own_page(app, names_buckets), siblings.metrics());
+    let view = app.backend.server.view();
+    let own_name = view.members.iter().find(|member| member.id == view.node);
+    let mut pages = BTreeMap::from_iter(others);
+    pages.insert(own_name.map(|member| member.name.clone()).unwrap_or_default(), own);
+    merge::merge(&pages, |family| {
+        names_buckets || !family.starts_with(buckets::FAMILY_PREFIX)
+    })
+}
+
+async fn own_page(app: &RestState, names_buckets: bool) -> String {
+    let mut page = anonymous_page(app).await;
+    if names_buckets {
+        buckets::write_requests(&mut page, &app.backend);
+    }
+    page.0
+}
+
+/// What this server shows to everybody.
+async fn anonymous_page(app: &RestState) -> MetricsPage {
     let (view, health) = app.watch.state().recent_health().await;
     let mut page = MetricsPage(metrics_page());
     page.labelled("holdfast_build_info", "Always 1.", "version", [(VERSION, 1)]);
@@ -76,6 +140,7 @@ pub(crate) async fn read(
     }
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
+    disks::write(&mut page, &health);
     if let Some(room) = app.watch.state().room(&health) {
         page.single(
             "holdfast_room_bytes",
@@ -115,26 +180,17 @@ pub(crate) async fn read(
         );
     }
     process::write(&mut page);
-    // Anonymous clients must neither learn the names of buckets nor make the whole cluster count objects.
-    if let Some(caller) = caller {
-        buckets::write_requests(&mut page, &app.backend);
-        if query.sizes != Some(false) {
-            buckets::write_sizes(&mut page, &app.backend).await;
-            users::write(&mut page, &app.backend, &caller).await;
-        }
-    }
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.0).into_response()
+    page
 }
 
 fn write_health(page: &mut MetricsPage, view: &ClusterView, health: &HealthSummary) {
-    let is_found = |kind| health.findings.iter().any(|finding| finding.kind == kind);
     page.labelled(
         "holdfast_health_finding",
         "1 for each kind of finding in `holdfast cluster status`.",
         "kind",
         FindingKind::ALL
             .iter()
-            .map(|kind| (kind.name(), u8::from(is_found(*kind)))),
+            .map(|kind| (kind.name(), u8::from(health.is_found(*kind)))),
     );
     page.labelled(
         "holdfast_health",

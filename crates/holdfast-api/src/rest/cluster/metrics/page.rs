@@ -41,10 +41,7 @@ impl MetricsPage {
             self.head(name, help);
         }
         for (keys, value) in samples {
-            let pairs = labels.iter().zip(keys).map(|(label, key)| {
-                let key = key.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                format!("{label}=\"{key}\"")
-            });
+            let pairs = (labels.iter().zip(keys)).map(|(label, key)| format!("{label}=\"{}\"", label_value(key)));
             let _ = writeln!(self.0, "{name}{{{}}} {value}", Vec::from_iter(pairs).join(","));
         }
     }
@@ -53,6 +50,11 @@ impl MetricsPage {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
+}
+
+/// Escapes a text for the place between a label's quotes.
+pub(super) fn label_value(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]

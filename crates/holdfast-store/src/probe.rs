@@ -1,0 +1,79 @@
+//! Writes, syncs and reads one page now and then, so that an idle store notices a disk that was pulled or
+//! unmounted, has become read-only, or hangs (rule K3). It runs only beside the watchdog.
+//!
+//! The file `PROBE` is opened by its path each time, because an open file outlives a lazy unmount. Its content
+//! means nothing, so its sync is not among those that the module `disk` names.
+//!
+//! **Weak**: a hard disk that is probed never spins down.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use rustix::fs::Advice;
+
+use crate::completions::StoreFailure;
+use crate::watchdog::{Watchdog, is_disk_fault};
+
+/// Probes within the time that an operation may take: one every 10 s under rule K3.
+const PROBES_PER_TIME_MAX: u32 = 6;
+/// A whole page, so that the write need not read it first.
+const PAGE_BYTES: usize = 4096;
+
+/// Starts the thread. Nobody waits for its end, because it may hang.
+pub(crate) fn start(directory: &Path, watchdog: &Watchdog, time_max: Duration) -> io::Result<()> {
+    let (directory, watchdog) = (directory.to_owned(), watchdog.clone());
+    let device = watchdog.watch("opening the store", || fs::metadata(&directory))?.dev();
+    let run = move || {
+        while watchdog.sleep(time_max / PROBES_PER_TIME_MAX) {
+            let doing = "testing a write and a read";
+            match watchdog.watch(doing, || probe(&directory, device)) {
+                Ok(true) => {}
+                Ok(false) => watchdog.fail(StoreFailure::once(doing, &"another file system is now at its path")),
+                Err(error) if is_disk_fault(&error) => watchdog.fail(StoreFailure::once(doing, &error)),
+                Err(_) => {}
+            }
+        }
+    };
+    thread::Builder::new().name("store-probe".into()).spawn(run).map(drop)
+}
+
+/// Returns false if the directory is no longer on this device.
+fn probe(directory: &Path, device: u64) -> io::Result<bool> {
+    if fs::metadata(directory)?.dev() != device {
+        return Ok(false);
+    }
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false);
+    let (file, mut page) = (options.open(directory.join("PROBE"))?, [0; PAGE_BYTES]);
+    file.write_all_at(&page, 0)?;
+    file.sync_data()?;
+    // The read must reach the disk. If the kernel keeps the page, only the write is tested.
+    let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
+    file.read_exact_at(&mut page, 0).map(|()| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::watchdog::tests::watchdog;
+
+    #[test]
+    fn an_idle_store_notices_that_its_directory_is_gone() {
+        let directory = std::env::temp_dir().join(format!("holdfast-probe-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
+        let device = fs::metadata(&directory).expect("there").dev();
+        assert!(probe(&directory, device).expect("a sound disk"));
+        assert!(!probe(&directory, device + 1).expect("a sound disk"));
+        let (owner, reports) = watchdog(Duration::from_secs(3600));
+        start(&directory, &owner.0, Duration::from_millis(6)).expect("started");
+        let moved = directory.with_extension("moved");
+        fs::rename(&directory, &moved).expect("renamed");
+        let failure = reports.recv().expect("reported");
+        assert!(!failure.is_hung && failure.cause.contains("os error 2"), "{failure}");
+        fs::remove_dir_all(&moved).expect("removed");
+    }
+}
