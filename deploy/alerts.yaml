@@ -1,5 +1,6 @@
 # Alerts for Prometheus (`rule_files`). docs/operate/runbook.md says what to do about each. Every node
-# reports its own view, so several nodes may raise one alert. `holdfast_health_finding` is the
+# reports its own view, so several nodes may raise one alert. On a machine with several disks, the label
+# `worker` names the member that reports. `holdfast_health_finding` is the
 # judgement that `holdfast cluster status` and the console show.
 groups:
   - name: holdfast
@@ -15,10 +16,10 @@ groups:
         expr: holdfast_copies_lost > 0 or holdfast_repair_unhealed > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }}: copies were damaged in several places at once"
+          summary: "{{ or $labels.worker $labels.instance }}: copies were damaged in several places at once"
           do: "bring back every node and disk that may have a good copy, then `holdfast repair`"
       - alert: HoldfastObjectsLost
-        expr: holdfast_lost_objects > 0
+        expr: max without (worker) (holdfast_lost_objects) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: objects are listed, but no node has their data"
@@ -51,7 +52,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers no reads, because too few members have vouched for its disk"
+          summary: "{{ or $labels.worker $labels.instance }} answers no reads, because too few members have vouched for its disk"
           do: "start the members that are down"
       - alert: HoldfastOwesForADay
         expr: max by (member) (holdfast_hints_owed_seconds) > 86400
@@ -61,7 +62,7 @@ groups:
           do: "bring it back: until then the others keep its writes, and nothing that is deleted gives its space back"
       - alert: HoldfastSpaceHeld
         # A member that reconnects clears the metric until the next attempt, which must not restart the six hours.
-        expr: max_over_time(holdfast_gate_held[10m]) == 1
+        expr: max without (worker) (max_over_time(holdfast_gate_held[10m])) == 1
         for: 6h
         labels: { severity: warning }
         annotations:
@@ -78,7 +79,7 @@ groups:
         expr: holdfast_unsafe_no_sync == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} acknowledges writes that are not on its disk"
+          summary: "{{ or $labels.worker $labels.instance }} acknowledges writes that are not on its disk"
           do: "take --unsafe-no-sync away and restart it"
       - alert: HoldfastTooFewCopies
         expr: max by (job) (holdfast_health_finding{kind="unavailable"}) == 1
@@ -103,19 +104,40 @@ groups:
         annotations:
           summary: "a change of the members does not go on"
           do: "`holdfast cluster layout` says what it waits for; start that member, free its disk, or cancel the change"
+      - alert: HoldfastDiskFailed
+        # `for` would start anew whenever a retry ends with another error, so we look two minutes back instead.
+        expr: |
+          max by (job, host, path, cause, error) (holdfast_disk_idle{cause!~"removed|waiting"}) == 1
+            and on (job, host, path) holdfast_disk_idle{cause!~"removed|waiting"} offset 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the disk at {{ $labels.path }} on {{ $labels.host }} is out of service ({{ $labels.cause }}): {{ $labels.error }}"
+          do: "`holdfast cluster status` has the next step; if the disk is broken, replace it, and erase or destroy the old one"
+      - alert: HoldfastDiskUnused
+        expr: max by (job, host, path, cause) (holdfast_disk_idle{cause=~"removed|waiting"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "the disk at {{ $labels.path }} on {{ $labels.host }} is no member of the cluster ({{ $labels.cause }})"
+          do: "`holdfast cluster status` says why; replace a removed disk by an empty one"
       - alert: HoldfastDiskStalled
-        expr: max by (job) (holdfast_health_finding{kind="disk_stalled"}) == 1
+        # Release 0.2.0 names no host and path, so the finding is the fallback. The same holds for the next alert.
+        expr: |
+          max by (job, host, path) (holdfast_disk_impaired{cause="stalled"}) == 1
+            or on (job) max by (job) (holdfast_health_finding{kind="disk_stalled"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "disk reads hang on a node, so requests depend on the other copies"
+          summary: "{{ if $labels.path }}{{ $labels.path }} on {{ $labels.host }}: {{ end }}disk reads hang on a node, so requests depend on the other copies"
           do: "`holdfast cluster status` names the nodes; check the disk and the kernel's log there; if the disk does not recover, stop that node and replace the disk"
       - alert: HoldfastDiskFull
-        expr: max by (job) (holdfast_health_finding{kind="disk_full"}) == 1
+        expr: |
+          max by (job, host, path) (holdfast_disk_impaired{cause="full"}) == 1
+            or on (job) max by (job) (holdfast_health_finding{kind="disk_full"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "a node refuses new data, because its disk is full"
+          summary: "{{ if $labels.path }}{{ $labels.path }} on {{ $labels.host }}: {{ end }}a node refuses new data, because its disk is full"
           do: "`holdfast cluster status` names the nodes; enlarge the disk, or delete objects and run `holdfast cluster free-space`"
       - alert: HoldfastCertificateExpiring
         expr: max by (job) (holdfast_health_finding{kind="certificate_expiring"}) == 1
@@ -214,5 +236,5 @@ groups:
         for: 3h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot apply lifecycle rules, so objects stay too long"
+          summary: "{{ or $labels.worker $labels.instance }} cannot apply lifecycle rules, so objects stay too long"
           do: "its log has the bucket and the cause; `holdfast cluster status` names nodes that are down"

@@ -13,6 +13,10 @@ def found(*kinds: str) -> dict[str, str]:
     return {f'holdfast_health_finding{{kind="{kind}"}}': "1" for kind in kinds}
 
 
+def idle(cause: str) -> dict[str, str]:
+    return {f'holdfast_disk_idle{{host="a",path="/mnt/d3",cause="{cause}",error="I/O error"}}': "1"}
+
+
 # What must differ from a healthy node for each alert, and for how many minutes.
 CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastMemberDown": ({'holdfast_members{state="unheard"}': "1"}, 20),
@@ -30,8 +34,10 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastTooFewCopies": (found("unavailable"), 20),
     "HoldfastCopiesMissing": (found("copies_missing", "refilling"), 20),
     "HoldfastChangeStuck": (found("change_stuck"), 20),
+    "HoldfastDiskFailed": (idle("failed"), 20),
+    "HoldfastDiskUnused": (idle("removed"), 80),
     "HoldfastDiskStalled": (found("disk_stalled"), 20),
-    "HoldfastDiskFull": (found("disk_full"), 20),
+    "HoldfastDiskFull": ({'holdfast_disk_impaired{host="a",path="/mnt/d3",cause="full"}': "1"}, 20),
     "HoldfastCertificateExpiring": (found("certificate_expiring"), 80),
     "HoldfastMasterKeyMissing": (found("master_key_missing"), 20),
     "HoldfastMasterKeyFileChanged": (found("master_key_file_changed"), 20),
@@ -94,7 +100,8 @@ with check("no alert fires for a healthy cluster, or for maintenance"):
 for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]:
     with check(f"{rule['alert']} fires, and says what to do"):
         changed, minutes = CAUSES[rule["alert"]]
-        assert {name.replace("503", "200") for name in changed} <= scrape().keys(), "no node has this series"
+        # Only a disk in trouble has series with a path.
+        assert {name.replace("503", "200") for name in changed if "path=" not in name} <= scrape().keys(), "no node has this series"
         assert_firing(healthy | changed, {rule["alert"]}, minutes)
         assert rule["annotations"].keys() == {"summary", "do"} and rule["labels"]["severity"] in ("warning", "critical")
         assert f"`{rule['alert']}`" in (RULES.parents[1] / "docs/operate/runbook.md").read_text()

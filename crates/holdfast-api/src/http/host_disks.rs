@@ -25,8 +25,10 @@ pub struct IdleDisk {
     /// The id of the member that last served from this path, if it is known.
     pub member: Option<u64>,
     pub cause: IdleCause,
-    /// The error, without the path and without advice. May be empty.
+    /// The error, without advice. May be empty.
     pub error: String,
+    /// What to do about a refusal. For the other causes, the status has its own advice.
+    pub advice: String,
     /// Since when the directory is idle, in Unix milliseconds. A retry that fails does not change it.
     pub since_ms: u64,
 }
@@ -47,6 +49,8 @@ pub enum IdleCause {
     Retired,
     /// It holds a member that was removed from the cluster.
     Removed,
+    /// It is empty, and the cluster has not admitted it yet.
+    Waiting,
     /// The disk returned an error, or the worker ended uncleanly. Also stands for a cause of a later release.
     #[default]
     #[serde(other)]
@@ -65,6 +69,7 @@ impl IdleCause {
             Self::Refused => "refused",
             Self::Retired => "retired",
             Self::Removed => "removed",
+            Self::Waiting => "waiting",
         }
     }
 }

@@ -186,7 +186,7 @@ mod tests {
             region: "here-1".to_owned(),
             s3_advertise: String::new(),
             website_hosts: Default::default(),
-            watch: ClusterWatch::begin(backend, sessions, None),
+            watch: ClusterWatch::begin(backend, sessions, None, Default::default()),
         }))
     }
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::types::backups::{BackupReport, KnownBackups};
 use holdfast_client::types::cluster::{
-    Checked, ClusterJson, Facts, FindingJson, Forgetting, HintedPartitions, Many, MemberJson, RegisteredWithJson, Scrub,
+    Checked, ClusterJson, Facts, FindingJson, Forgetting, HintedPartitions, IdleDiskJson, Many, MemberJson,
+    RegisteredWithJson, Scrub,
 };
 use holdfast_client::types::status::Success;
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
@@ -18,8 +19,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthSummary, MemberHealth, backup_text};
-use super::layout_change::role_name;
+use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
+use super::layout_change::{failure_sentence, named_buckets, role_name};
 use super::watch::NodeStats;
 use super::wording::why_name;
 use crate::json::{NodeNames, time};
@@ -53,6 +54,7 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
         level: health.level().name().into(),
         verdict: health.verdict(),
         findings: findings.collect(),
+        tolerance: tolerance(backend, view),
         node: names.node(view.node),
         cluster: view.cluster.clone(),
         epoch: view.epoch,
@@ -61,6 +63,12 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
             .members
             .iter()
             .map(|member| member_json(member, health.members.get(&member.id).unwrap_or(&unknown), view, &names))
+            .collect(),
+        members_are_disks: health.members_are_disks,
+        idle_disks: health
+            .idle_disks
+            .iter()
+            .map(|idle| idle_disk_json(idle, &names))
             .collect(),
         down: names.nodes(&down),
         unsafe_no_sync: view.unsafe_no_sync,
@@ -74,6 +82,14 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
         },
         backup: backend.server.node().map(|_| known_backups(backend)),
     }
+}
+
+/// A member that refills its disk has no copies to offer, so it counts as down.
+fn tolerance(backend: &Backend, view: &ClusterView) -> Option<String> {
+    let (layout, registry) = (backend.server.node()?.layout(), backend.client.registry());
+    let sound = (view.members.iter()).filter(|member| member.up && view.trust_of(member) != Some(Trust::Filling));
+    let sound = sound.map(|member| member.id).collect();
+    failure_sentence(&layout, &named_buckets(&registry), &sound)
 }
 
 fn known_backups(backend: &Backend) -> KnownBackups {
@@ -118,6 +134,8 @@ fn member_json(member: &MemberStatus, health: &MemberHealth, view: &ClusterView,
         id: member.id.to_string(),
         name: member.name.clone(),
         zone: member.zone.clone(),
+        host: health.host.clone(),
+        path: health.path.clone(),
         role: health.role.map(|role| role_name(role).into()),
         address: member.address.clone(),
         s3: member.s3.clone(),
@@ -138,6 +156,19 @@ fn member_json(member: &MemberStatus, health: &MemberHealth, view: &ClusterView,
             node: names.node(*founder),
             address: address.clone(),
         }),
+    }
+}
+
+fn idle_disk_json(idle: &IdleDiskHealth, names: &NodeNames) -> IdleDiskJson {
+    let disk = &idle.disk;
+    IdleDiskJson {
+        host: idle.host.clone(),
+        path: disk.path.clone(),
+        member: idle.member.map(|member| names.node(member)),
+        cause: disk.cause.name().into(),
+        error: disk.error.clone(),
+        since: (disk.since_ms > 0).then(|| time(disk.since_ms)),
+        what_to_do: idle.advice.clone(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Formats numbers, durations and lists of names for use in sentences.
 
 use holdfast_core::types::garbage::GcBlocker;
+use holdfast_node::escape::escape_control;
 
 /// Formats a duration in a single unit.
 pub(crate) fn duration_text(ms: u64) -> String {
@@ -52,6 +53,20 @@ pub(crate) fn join_names(names: &[&str]) -> String {
     }
 }
 
+/// Makes outside text fit for sentences, labels and datagrams. Too long a text loses its middle, because the end
+/// of a path names the disk, and the end of an error names the cause.
+pub(crate) fn bounded_text(text: &str, bytes_max: usize) -> String {
+    let text = escape_control(text);
+    if text.len() <= bytes_max {
+        return text.into_owned();
+    }
+    let half = bytes_max.saturating_sub('…'.len_utf8()) / 2;
+    let is_boundary = |at: &usize| text.is_char_boundary(*at);
+    let head_end = (0..=half).rfind(is_boundary).unwrap_or(0);
+    let tail_start = (text.len() - half..text.len()).find(is_boundary).unwrap_or(text.len());
+    format!("{}…{}", &text[..head_end], &text[tail_start..])
+}
+
 /// Formats a size with one decimal.
 pub(crate) fn bytes_text(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
@@ -84,5 +99,16 @@ pub(crate) const fn why_name(why: GcBlocker) -> &'static str {
         GcBlocker::Hints => "holds hints",
         GcBlocker::Filling => "fills its disk",
         GcBlocker::Failed => "failed",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bounded_text;
+
+    #[test]
+    fn outside_text_is_escaped_and_keeps_both_ends() {
+        assert_eq!(bounded_text("a\nb", 6), "a\\x0ab");
+        assert_eq!(bounded_text("/éééééé/d1", 11), "/é…/d1");
     }
 }

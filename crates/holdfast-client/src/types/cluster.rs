@@ -44,6 +44,8 @@ pub struct ClusterJson {
     pub verdict: HealthVerdict,
     /// What an operator should know, the most severe first
     pub findings: Vec<FindingJson>,
+    /// How many disks, hosts and zones may fail now, in words. Null unless members are disks, and at a gateway
+    pub tolerance: Option<String>,
     /// The node that answers
     pub node: NodeJson,
     /// Id of the cluster
@@ -53,6 +55,10 @@ pub struct ClusterJson {
     /// Partitions of the ring
     pub partitions: u32,
     pub members: Vec<MemberJson>,
+    /// Whether a host may have a member for each of its disks
+    pub members_are_disks: bool,
+    /// Data directories that no member serves, by host and path
+    pub idle_disks: Vec<IdleDiskJson>,
     /// Members that the node asked cannot use
     pub down: Vec<NodeJson>,
     /// Whether the node asked acknowledges writes before they are on disk
@@ -102,6 +108,10 @@ pub struct MemberJson {
     pub name: String,
     /// Failure zone. Replicas are placed in different zones
     pub zone: String,
+    /// The machine that it runs on. Empty at a gateway
+    pub host: String,
+    /// Its data directory. Null if it has not reported that
+    pub path: Option<String>,
     /// `serving`, `spare`, `leaving` or `gone`. Null at a gateway
     pub role: Option<Cow<'static, str>>,
     /// Its address for other nodes
@@ -141,6 +151,26 @@ pub struct MemberJson {
     pub is_self: bool,
     /// The member that it registered with when it joined. Only known for the node asked
     pub registered_with: Option<RegisteredWithJson>,
+}
+
+/// A data directory that no member serves
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = IdleDisk))]
+pub struct IdleDiskJson {
+    pub host: String,
+    #[cfg_attr(feature = "openapi", schema(example = "/mnt/d3"))]
+    pub path: String,
+    /// The member that served there. Null if none is known, or if it has left the cluster
+    pub member: Option<NodeJson>,
+    #[cfg_attr(feature = "openapi", schema(schema_with = super::words::idle_causes))]
+    pub cause: Cow<'static, str>,
+    /// The error that the host reported. May be empty
+    pub error: String,
+    /// Since when it is idle, if known
+    #[cfg_attr(feature = "openapi", schema(format = DateTime))]
+    pub since: Option<String>,
+    pub what_to_do: String,
 }
 
 /// The member that another one registered with. The founder registered with itself
@@ -252,9 +282,14 @@ pub struct Forgetting {
 #[cfg_attr(feature = "openapi", schema(as = Maintained))]
 pub struct MaintenanceState {
     pub status: Success,
+    /// The member, or the first one of a host
     pub member: NodeJson,
-    /// Whether it is in maintenance
+    /// All members that the name stood for
+    pub members: Vec<NodeJson>,
+    /// Whether they are in maintenance
     pub maintenance: bool,
+    /// Null unless the name is that of a host, too, and stood for only one of its disks
+    pub warning: Option<String>,
 }
 
 /// What a new node needs to join

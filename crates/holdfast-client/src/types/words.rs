@@ -36,6 +36,7 @@ pub fn finding_kinds() -> Object {
         "certificate_expired",
         "master_key_file_changed",
         "node_down",
+        "disk_failed",
         "disk_stalled",
         "disk_full",
         "change_stuck",
@@ -61,9 +62,23 @@ pub fn finding_kinds() -> Object {
         "versions_differ",
         "repairing",
         "single_copy",
+        "disk_unused",
         "space_held",
         "all_nodes_needed",
         "fewer_nodes_than_copies",
+    ])
+}
+
+pub fn idle_causes() -> Object {
+    one_of([
+        "failed",
+        "hung",
+        "full",
+        "not_mounted",
+        "refused",
+        "retired",
+        "removed",
+        "waiting",
     ])
 }
 

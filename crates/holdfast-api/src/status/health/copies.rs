@@ -44,20 +44,20 @@ impl Replication {
         }
     }
 
-    fn all_nodes_needed(self, members: usize) -> Option<String> {
+    fn all_nodes_needed(self, members: usize, noun: &str) -> Option<String> {
         let what = match (self.r == members, self.w == members) {
             (true, true) => "Requests",
             (true, false) => "Reads",
             (false, true) => "Writes",
             (false, false) => return None,
         };
-        (members > 1).then(|| format!("{what} fail unless all {members} nodes are up."))
+        (members > 1).then(|| format!("{what} fail unless all {members} {noun} are up."))
     }
 }
 
 /// A warning if a bucket with these settings stops when any one node is down.
 pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
-    Replication::of(settings, members).all_nodes_needed(members)
+    Replication::of(settings, members).all_nodes_needed(members, "nodes")
 }
 
 /// Lists buckets after the noun for one or for several. The cluster's hidden buckets come last and are
@@ -124,7 +124,11 @@ impl ClusterHealth<'_> {
         let causes = [
             (
                 self.view.members.iter().any(|member| !member.up),
-                "start the nodes that are down, and check the network to them",
+                if self.has_disks() {
+                    "bring back the hosts and disks that are down, and check the network to them"
+                } else {
+                    "start the nodes that are down, and check the network to them"
+                },
             ),
             (
                 self.members_up().any(|member| self.is_full(member)),
@@ -154,7 +158,8 @@ impl ClusterHealth<'_> {
         }
         let names: Vec<&str> = short.map(|(name, _)| *name).collect();
         Some(FindingKind::FewerNodesThanCopies.says(format!(
-            "{nodes} of {most} copies: there are too few nodes for {}.",
+            "{nodes} of {most} copies: there are too few {} for {}.",
+            self.members_noun(),
             buckets_text(&names, ["", ""])
         )))
     }
@@ -167,7 +172,8 @@ impl ClusterHealth<'_> {
         let mut findings = Vec::new();
         if up * 2 <= all {
             findings.push(FindingKind::Unavailable.says(format!(
-                "Only {up} of {all} nodes can be reached: buckets and access keys cannot be changed."
+                "Only {up} of {all} {} can be reached: buckets and access keys cannot be changed.",
+                self.members_noun()
             )));
         }
         let usual = Replication::by_default(all);
@@ -205,7 +211,7 @@ impl ClusterHealth<'_> {
         let involved = self.names_up(|member| pairs.iter().any(|pair| pair.contains(&member.id)));
         let in_all = self.names_up(|member| pairs.iter().all(|pair| pair.contains(&member.id)));
         let who = match in_all.as_slice() {
-            [returned] => format!("{returned} is still catching up with the other nodes"),
+            [returned] => format!("{returned} is still catching up with the other {}", self.members_noun()),
             _ => format!("{} are still catching up with each other", join_names(&involved)),
         };
         (!pairs.is_empty()).then(|| FindingKind::CatchingUp.says(format!("{who}: some objects may lack a copy.")))
@@ -220,18 +226,19 @@ impl ClusterHealth<'_> {
         let writers =
             self.ids_up(|member| counts(member) && !self.is_full(member) && (sloppy || !self.is_refilling(member)));
         if readers.len() == all && writers.len() == all {
-            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(all)?));
+            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(all, self.members_noun())?));
         }
         let readable = self.homes_among(&readers, n, set);
         let old_copies = *readable.iter().min()?;
+        let takers = self.copies_taken_by(&writers, n, set);
         let new_copies = if sloppy {
-            writers.len().min(n)
+            takers.min(n)
         } else {
             self.homes_among(&writers, n, set).into_iter().min()?
         };
         let mut failures = Vec::new();
         if new_copies < w {
-            let which = if writers.len() < w { "Writes" } else { "Some writes" };
+            let which = if takers < w { "Writes" } else { "Some writes" };
             failures.push(format!(
                 "{which} fail: they need {}, and {new_copies} can be stored.",
                 copies_text(w)
@@ -248,15 +255,27 @@ impl ClusterHealth<'_> {
             return Some(FindingKind::Unavailable.says(failures.join(" ")));
         }
         let fewest = old_copies.min(new_copies);
-        let which = if writers.len() == fewest { "New" } else { "Some" };
+        let which = if takers == fewest { "New" } else { "Some" };
         let up = self.ids_up(counts).len();
         let until = match all - up {
             _ if readers.len().min(writers.len()) < up || self.layout.is_joint() => "",
             1 => " until it is back",
+            _ if self.has_disks() => " until the disks are back",
             _ => " until the nodes are back",
         };
         let text = format!("{which} objects have {} instead of {n}{until}.", copies_text(fewest));
         (fewest < n).then_some(FindingKind::CopiesMissing.says(text))
+    }
+
+    /// How many copies of a write these members can take. If members are disks, no more copies may share a host
+    /// than the homes have to (rule K6).
+    fn copies_taken_by(&self, writers: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> usize {
+        let [hosts_up, hosts] = [writers, &set.members].map(|members| self.host_count(members.iter().copied()));
+        if !self.has_disks() || hosts_up == hosts {
+            return writers.len();
+        }
+        let on_each_host = n.div_ceil(hosts);
+        (writers.len().min(hosts_up * on_each_host)).min(hosts_up + n.saturating_sub(hosts))
     }
 
     fn ids_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {

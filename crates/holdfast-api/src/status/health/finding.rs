@@ -45,6 +45,7 @@ pub(crate) enum FindingKind {
     CertificateExpired,
     MasterKeyFileChanged,
     NodeDown,
+    DiskFailed,
     DiskStalled,
     DiskFull,
     ChangeStuck,
@@ -70,6 +71,7 @@ pub(crate) enum FindingKind {
     VersionsDiffer,
     Repairing,
     SingleCopy,
+    DiskUnused,
     SpaceHeld,
     AllNodesNeeded,
     FewerNodesThanCopies,
@@ -83,6 +85,7 @@ impl FindingKind {
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
         Self::NodeDown,
+        Self::DiskFailed,
         Self::DiskStalled,
         Self::DiskFull,
         Self::ChangeStuck,
@@ -108,6 +111,7 @@ impl FindingKind {
         Self::VersionsDiffer,
         Self::Repairing,
         Self::SingleCopy,
+        Self::DiskUnused,
         Self::SpaceHeld,
         Self::AllNodesNeeded,
         Self::FewerNodesThanCopies,
@@ -130,6 +134,8 @@ impl FindingKind {
             Self::MasterKeyMissing => "master_key_missing",
             Self::MasterKeyFileChanged => "master_key_file_changed",
             Self::NodeDown => "node_down",
+            Self::DiskFailed => "disk_failed",
+            Self::DiskUnused => "disk_unused",
             Self::DiskStalled => "disk_stalled",
             Self::DiskFull => "disk_full",
             Self::ChangeStuck => "change_stuck",
@@ -170,6 +176,7 @@ impl FindingKind {
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
             Self::MasterKeyFileChanged => "A master key file is lost.",
+            Self::DiskFailed => "A disk is out of service.",
             Self::DiskStalled => "A disk does not answer.",
             Self::DiskFull => "A disk is full.",
             Self::ChangeStuck => "A change is stuck.",
@@ -193,7 +200,9 @@ impl FindingKind {
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
             Self::SingleCopy => "Objects have no second copy.",
-            Self::NodeDown | Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => "",
+            Self::NodeDown | Self::DiskUnused | Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => {
+                ""
+            }
         }
     }
 
@@ -204,6 +213,7 @@ impl FindingKind {
             Self::BackupOld
                 | Self::AuditDropped
                 | Self::DiskLow
+                | Self::DiskUnused
                 | Self::GarbageBacklog
                 | Self::SpaceHeld
                 | Self::SingleCopy
@@ -218,7 +228,7 @@ impl FindingKind {
             | Self::CertificateExpired
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
-            Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => HealthLevel::Good,
+            Self::DiskUnused | Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => HealthLevel::Good,
             _ => HealthLevel::Warning,
         }
     }
@@ -233,6 +243,7 @@ impl FindingKind {
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged
             | Self::NodeDown
+            | Self::DiskFailed
             | Self::DiskStalled
             | Self::DiskFull
             | Self::ChangeStuck
@@ -264,6 +275,8 @@ impl FindingKind {
                  secret replace master-key`"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
+            Self::DiskFailed => "check the disk and the kernel's log there; if the disk is broken, replace it",
+            Self::DiskUnused => "`holdfast cluster add` gives a spare its share of the data",
             Self::DiskStalled => {
                 "check the disk and the kernel's log there; if the disk does not recover, stop that node and replace \
                  the disk"

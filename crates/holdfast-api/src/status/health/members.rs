@@ -1,6 +1,6 @@
 //! Findings about single members: their state, disk, clock, certificate and version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::layout::MemberRole;
@@ -8,7 +8,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
-use super::{ClusterHealth, FindingKind, HealthFinding};
+use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::status::wording::{bytes_text, counted, duration_text, join_names, progress_text, why_name};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
@@ -17,24 +17,14 @@ const REPORTS_WITHIN_MS: u64 = 10_000;
 const CERTIFICATE_WARNING_S: u64 = 14 * 86_400;
 
 impl ClusterHealth<'_> {
-    pub(super) fn member_findings(&self) -> Vec<HealthFinding> {
-        let absent = self
-            .view
-            .members
-            .iter()
-            .filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
-        let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
+    pub(super) fn member_findings(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
         let mut findings = self.damage();
-        findings.extend((!down.is_empty()).then(|| HealthFinding {
-            kind: FindingKind::NodeDown,
-            text: self.down_members(&down),
-            advice: format!("{}. {}", FindingKind::NodeDown.advice(), self.replacement_advice(&down)),
-        }));
-        for member in planned {
-            findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));
-        }
+        findings.extend(self.absences(idle));
+        let mut off_hosts = BTreeSet::new();
         for member in self.members_up() {
-            findings.extend(self.clock(member));
+            // The disks of a host share its clock.
+            let is_new = |_: &HealthFinding| !self.has_disks() || off_hosts.insert(self.host(member.id));
+            findings.extend(self.clock(member).filter(is_new));
             findings.extend(self.refill_finding(member));
         }
         findings.extend(self.certificates());
@@ -47,6 +37,42 @@ impl ClusterHealth<'_> {
             self.space_held(),
         ];
         findings.extend(others.into_iter().flatten());
+        findings
+    }
+
+    /// The hosts and members that are down. A member whose disk has failed has that finding instead.
+    fn absences(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
+        let has_failed = |member: &MemberStatus| {
+            idle.iter()
+                .any(|idle| idle.member == Some(member.id) && idle.is_failure())
+        };
+        let hosts = self.absent_hosts();
+        let mut findings = Vec::from_iter(
+            hosts
+                .iter()
+                .filter(|(_, disks)| !disks.iter().all(|disk| has_failed(disk)))
+                .filter_map(|(host, disks)| self.absent_host_finding(host, disks)),
+        );
+        let absent = self.view.members.iter().filter(|member| {
+            !member.up
+                && self.layout.role(member.id) != Some(MemberRole::Gone)
+                && !has_failed(member)
+                && !hosts.contains_key(self.host(member.id))
+        });
+        let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
+        let start = if self.has_disks() {
+            "start Holdfast on the host of each disk that is down; if it runs, its log has the cause"
+        } else {
+            FindingKind::NodeDown.advice()
+        };
+        findings.extend((!down.is_empty()).then(|| HealthFinding {
+            kind: FindingKind::NodeDown,
+            text: self.down_members(&down),
+            advice: format!("{start}. {}", self.replacement_advice(&down)),
+        }));
+        for member in planned {
+            findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));
+        }
         findings
     }
 
@@ -93,14 +119,14 @@ impl ClusterHealth<'_> {
                 let latest = latest.map_or_else(String::new, |member| {
                     format!(", most recently {}, which {}", member.name, self.since_when(member))
                 });
-                format!("{} nodes are down{latest}.", many.len())
+                format!("{} {} are down{latest}.", many.len(), self.members_noun())
             }
         }
     }
 
     /// Describes a member that is down, and since when. Gossip takes some seconds to agree on a member
     /// whose connection broke, and until then its timestamp belongs to the previous state.
-    fn since_when(&self, member: &MemberStatus) -> String {
+    pub(super) fn since_when(&self, member: &MemberStatus) -> String {
         let lasted = duration_text(self.now_ms.saturating_sub(member.since_ms));
         match member.state {
             MemberState::Up | MemberState::Suspect => "was lost just now".to_owned(),
@@ -111,20 +137,25 @@ impl ClusterHealth<'_> {
     }
 
     fn full_disks(&self) -> Option<HealthFinding> {
-        let text = match self.names_up(|member| self.is_full(member)).as_slice() {
-            [] => return None,
-            [one] => format!("The disk of {one} is full: it refuses new data."),
-            many => format!("The disks of {} are full: they refuse new data.", join_names(many)),
+        let full = Vec::from_iter(self.members_up().filter(|member| self.is_full(member)));
+        let (of, places) = (
+            if self.has_disks() { "" } else { "of " },
+            self.places(full.iter().copied()),
+        );
+        let text = match full.len() {
+            0 => return None,
+            1 => format!("The disk {of}{places} is full: it refuses new data."),
+            _ => format!("The disks {of}{places} are full: they refuse new data."),
         };
         Some(FindingKind::DiskFull.says(text))
     }
 
     fn low_disks(&self) -> Option<HealthFinding> {
-        let names = self.names_up(|member| {
+        let places = self.places(self.members_up().filter(|member| {
             !self.is_full(member) && self.disk(member).is_some_and(|disk| disk.free() < disk.total / 10)
-        });
-        let text = format!("Less than 10 % of the disk is free on {}.", join_names(&names));
-        (!names.is_empty()).then_some(FindingKind::DiskLow.says(text))
+        }));
+        let text = format!("Less than 10 % of the disk is free on {places}.");
+        (!places.is_empty()).then_some(FindingKind::DiskLow.says(text))
     }
 
     /// Clocks are measured against this node's. If our own clock is wrong, we subtract its error, so that
@@ -140,7 +171,12 @@ impl ClusterHealth<'_> {
         };
         let side = if ahead_ms < 0 { "behind" } else { "ahead" };
         let by = duration_text(ahead_ms.unsigned_abs());
-        Some(FindingKind::ClockOff.says(format!("The clock of {} is {by} {side}.", member.name)))
+        let owner = if self.has_disks() {
+            format!("host {}", self.host(member.id))
+        } else {
+            member.name.clone()
+        };
+        Some(FindingKind::ClockOff.says(format!("The clock of {owner} is {by} {side}.")))
     }
 
     /// Nodes often share one certificate, which is then one finding.

@@ -15,6 +15,8 @@ mod copies;
 mod events;
 mod finding;
 mod garbage;
+mod hosts;
+mod idle_disks;
 mod imports;
 mod losses;
 mod master_key;
@@ -23,6 +25,7 @@ mod moves;
 mod refill;
 mod replication;
 mod report;
+mod spares;
 mod stalled_disk;
 #[cfg(test)]
 mod tests;
@@ -48,8 +51,9 @@ pub(crate) use backups::backup_text;
 pub(crate) use copies::all_nodes_needed;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::raise_garbage_backlog;
+pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
-pub(crate) use report::{MemberReport, MoveReport, VERSION};
+pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
 /// Everything that the judgement depends on.
@@ -59,6 +63,8 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) buckets: &'a [NamedBucket<'a>],
     /// The reports of the members, this node included.
     pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
+    /// The idle directories. Of several entries for one directory, the first counts.
+    pub(crate) idle: &'a [ReportedDisk],
     /// This node's repair.
     pub(crate) repair: &'a RepairReport,
     pub(crate) backups: &'a BackupHistory,
@@ -74,12 +80,18 @@ pub(crate) struct HealthSummary {
     /// The texts of all findings in one string, for programs that read the field of that name.
     pub(crate) sentence: String,
     pub(crate) members: BTreeMap<NodeId, MemberHealth>,
+    pub(crate) idle_disks: Vec<IdleDiskHealth>,
+    pub(crate) members_are_disks: bool,
     pub(crate) change: ChangeProgress,
 }
 
 /// What the health summary knows of one member, such as its version and its disk space.
 #[derive(Default)]
 pub(crate) struct MemberHealth {
+    pub(crate) host: String,
+    pub(crate) path: Option<String>,
+    pub(crate) is_up: bool,
+    pub(crate) is_stalled: bool,
     pub(crate) version: Option<String>,
     pub(crate) disk: Option<DiskBytes>,
     pub(crate) file_system: Option<u32>,
@@ -112,6 +124,8 @@ impl HealthSummary {
             sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
             findings,
             members: BTreeMap::new(),
+            idle_disks: Vec::new(),
+            members_are_disks: false,
             change: ChangeProgress::default(),
         }
     }
@@ -139,6 +153,16 @@ impl HealthSummary {
         )
     }
 
+    /// Whether the metrics show this kind. A member that is down because of its disk also counts as `node_down`,
+    /// because operators' alerts on that kind must keep firing.
+    pub(crate) fn is_found(&self, kind: FindingKind) -> bool {
+        let is_down = |member: &MemberHealth| !member.is_up && member.role != Some(MemberRole::Gone);
+        let failed = self.idle_disks.iter().filter(|idle| !idle.is_planned);
+        let mut failed = failed.filter_map(|idle| self.members.get(&idle.member?));
+        self.findings.iter().any(|finding| finding.kind == kind)
+            || (kind == FindingKind::NodeDown && failed.any(is_down))
+    }
+
     pub(crate) fn level(&self) -> HealthLevel {
         let levels = self.findings.iter().map(|finding| finding.kind.level());
         levels.max().unwrap_or(HealthLevel::Good)
@@ -152,7 +176,10 @@ impl HealthSummary {
 
 impl ClusterHealth<'_> {
     pub(crate) fn judge(&self) -> HealthSummary {
-        let mut findings = self.member_findings();
+        let idle_disks = self.idle_disks();
+        let mut findings = self.member_findings(&idle_disks);
+        findings.extend(self.idle_disk_findings(&idle_disks));
+        findings.extend(self.spare_findings());
         findings.extend(self.copy_findings());
         findings.extend(self.condition_findings());
         findings.extend(self.backup_findings());
@@ -160,7 +187,12 @@ impl ClusterHealth<'_> {
         findings.extend(of_change);
         let members = &self.view.members;
         let nodes = self.nodes_text(&findings);
+        let stalled = self.raised(FindingKind::DiskStalled);
         let health = |member: &MemberStatus| MemberHealth {
+            host: self.host(member.id).to_owned(),
+            path: self.path(member.id).map(str::to_owned),
+            is_up: member.up,
+            is_stalled: stalled.iter().any(|(other, _)| other.id == member.id),
             version: self.reports.get(&member.id).map(|report| report.version.clone()),
             disk: self.disk(member),
             file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
@@ -176,6 +208,8 @@ impl ClusterHealth<'_> {
         };
         HealthSummary {
             members: members.iter().map(|member| (member.id, health(member))).collect(),
+            idle_disks,
+            members_are_disks: self.has_disks(),
             change,
             ..HealthSummary::new(findings, nodes)
         }
@@ -183,16 +217,23 @@ impl ClusterHealth<'_> {
 
     fn nodes_text(&self, findings: &[HealthFinding]) -> NodesText {
         let (all, up) = (self.view.members.len(), self.members_up().count());
+        if up < all && self.has_disks() {
+            return NodesText::HeadlineOnly(self.disks_down_text());
+        }
         if up < all {
             let verb = if all - up == 1 { "is" } else { "are" };
             return NodesText::HeadlineOnly(format!("{} of {all} nodes {verb} down.", all - up));
         }
         let mut text = match all {
+            _ if self.has_disks() => {
+                self.disks_up_text(findings.iter().any(|finding| finding.kind == FindingKind::DiskFailed))
+            }
             1 => "The one node is up.".to_owned(),
             count => format!("All {count} nodes up."),
         };
+        // Spare disks have a finding.
         match self
-            .names_up(|member| self.layout.role(member.id) == Some(MemberRole::Spare))
+            .names_up(|member| !self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
             .as_slice()
         {
             [] => {}
@@ -200,7 +241,8 @@ impl ClusterHealth<'_> {
             many => text.push_str(&format!(" {} are spares, and hold no objects.", join_names(many))),
         }
         if findings.iter().all(|finding| finding.kind.leaves_data_sound()) {
-            text.push_str(" No write waits for a node, and no damage is known.");
+            let member = if self.has_disks() { "disk" } else { "node" };
+            text.push_str(&format!(" No write waits for a {member}, and no damage is known."));
         }
         NodesText::Closing(text)
     }

@@ -180,21 +180,31 @@ impl ClusterHealth<'_> {
 
     /// Advises how to replace dead members. The autopilot's own decisions are made in the core.
     pub(super) fn replacement_advice(&self, down: &[&MemberStatus]) -> String {
-        let layout = self.layout;
         let [dead] = down else {
             return "For those that are lost for good, use `holdfast cluster replace` or `holdfast cluster remove`"
                 .to_owned();
         };
-        if !layout.is_serving(dead.id) {
-            return format!("If it is lost for good, run `holdfast cluster remove {}`", dead.name);
+        if let Some(command) = self.command_to_replace(dead) {
+            return format!("If a new disk was mounted in its place, run {command}");
         }
+        let name = self.argument(dead);
+        if !self.layout.is_serving(dead.id) {
+            return format!("If it is lost for good, run `holdfast cluster remove {name}`");
+        }
+        let plan = self.autopilot_plan(dead);
+        format!("If it is lost for good, run `holdfast cluster replace {name} NEW`. The autopilot {plan}")
+    }
+
+    /// What the autopilot will do about a dead member, as the rest of a sentence.
+    pub(super) fn autopilot_plan(&self, dead: &MemberStatus) -> String {
+        let layout = self.layout;
         let (wait_ms, serving) = (layout.settings().replace_after_ms, layout.serving().count());
         let down_ms = if dead.state == MemberState::Down {
             self.now_ms.saturating_sub(dead.since_ms)
         } else {
             0
         };
-        let autopilot = if wait_ms == 0 {
+        if wait_ms == 0 {
             "is off".to_owned()
         } else if dead.state == MemberState::Stopped {
             "leaves a stopped node alone".to_owned()
@@ -207,7 +217,7 @@ impl ClusterHealth<'_> {
         } else if self.members_up().count() + 1 < self.view.members.len() {
             "cannot act now: another member is not up".to_owned()
         } else if serving <= usize::from(self.most_copies()) && layout.with_role(MemberRole::Spare).is_empty() {
-            format!("does that after {} if a spare has joined", duration_text(wait_ms))
+            format!("replaces it after {} if a spare has joined", duration_text(wait_ms))
         } else if down_ms < wait_ms {
             format!(
                 "replaces it in about {}, if copies, zones and disk space allow",
@@ -215,10 +225,6 @@ impl ClusterHealth<'_> {
             )
         } else {
             "replaces it as soon as copies, zones and disk space allow".to_owned()
-        };
-        format!(
-            "If it is lost for good, run `holdfast cluster replace {} NEW`. The autopilot {autopilot}",
-            dead.name
-        )
+        }
     }
 }

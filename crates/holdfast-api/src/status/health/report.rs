@@ -7,8 +7,15 @@ use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 
+use crate::status::wording::bounded_text;
+
 /// The version of this program.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Limits the paths in reports, which must fit into a datagram.
+pub(crate) const PATH_BYTES_MAX: usize = 200;
+/// A path of this length is not shortened for the sake of other fields.
+const PATH_BYTES_KEPT: usize = 40;
 
 /// A report travels as JSON in one datagram. Other releases may send more fields or fewer.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -17,6 +24,12 @@ pub(crate) struct MemberReport {
     /// Identifies the member's run, as in gossip. A report is not valid for another run.
     pub(crate) run: u64,
     pub(crate) version: String,
+    /// Its data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) path: Option<String>,
+    /// The hash of the list of its host's idle directories, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) idle_list: Option<u64>,
     /// Used and total bytes of its file system.
     pub(crate) disk_bytes: Option<(u64, u64)>,
     /// Equal for members that share a file system. Release 0.2.0 does not send it.
@@ -48,14 +61,19 @@ pub(crate) struct MemberReport {
 }
 
 impl MemberReport {
-    /// Shortens a report that is too long for a datagram: it drops details first, then the ends of the
-    /// lists. Returns false if nothing is left to drop.
+    /// Shortens a report that is too long for a datagram: it cuts a long path and details first, then the ends of
+    /// the lists. Returns false if nothing is left to drop.
     pub(crate) fn shorten(&mut self) -> bool {
         let longest = self.conditions.values_mut().max_by_key(|one| one.detail.len());
+        let kept_bytes = longest.as_ref().map_or(0, |one| one.detail.len()).max(PATH_BYTES_KEPT);
+        if let Some(path) = self.path.as_mut().filter(|path| path.len() > kept_bytes) {
+            *path = bounded_text(path, (path.len() / 2).max(PATH_BYTES_KEPT));
+            return true;
+        }
         match longest.filter(|one| !one.detail.is_empty()) {
             Some(one) => one.cut_detail(one.detail.len() / 2),
             None if self.not_caught_up.len() > 1 => self.not_caught_up.truncate(1),
-            None => return self.hints.pop().is_some(),
+            None => return self.hints.pop().is_some() || self.path.take().is_some(),
         }
         true
     }

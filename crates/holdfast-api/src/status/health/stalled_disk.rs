@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_objects::server::conditions::MemberConditions;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::{duration_text, join_names};
+use crate::status::wording::duration_text;
 
 /// Requests avoid a stalled disk after one second. The finding waits longer, so that a burst of reads fails no
 /// script.
@@ -30,11 +30,12 @@ impl ClusterHealth<'_> {
     pub(super) fn stalled_disks(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::DiskStalled);
         let longest_ms = raised.iter().map(|(_, condition)| condition.count).max()?;
-        let names: Vec<&str> = raised.iter().map(|(member, _)| member.name.as_str()).collect();
         Some(FindingKind::DiskStalled.says(format!(
-            "Disk reads hang on {}: the oldest has waited for {}. Requests use the other copies, and fail if too few \
-             of those answer.",
-            join_names(&names),
+            "Disk {} hang on {}: the oldest has waited for {}. Requests use the other copies, and fail if too few of \
+             those answer.",
+            // A worker also watches its writes and syncs (rule K3).
+            if self.has_disks() { "operations" } else { "reads" },
+            self.places(raised.iter().map(|(member, _)| *member)),
             duration_text(longest_ms)
         )))
     }

@@ -1,5 +1,7 @@
 //! Tests of the health summary in each state of a cluster.
 
+mod disks;
+
 use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::HealthVerdict::{self, DataLoss, Degraded, Ok};
@@ -17,7 +19,7 @@ use holdfast_objects::server::conditions::MemberConditions;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 
 use super::HealthLevel::{self, Alarm, Good, Warning};
-use super::{ClusterHealth, FindingKind, HealthSummary, MemberReport, MoveReport, raise_garbage_backlog};
+use super::{ClusterHealth, FindingKind, HealthSummary, MemberReport, MoveReport, ReportedDisk, raise_garbage_backlog};
 
 const NOW_S: u64 = 1_800_000_000;
 const NOW_MS: u64 = NOW_S * 1_000;
@@ -48,6 +50,11 @@ struct Story {
     repair: RepairReport,
     backups: BackupHistory,
     edit: Option<LayoutEdit>,
+    /// `None`: the members are nodes, each on its own host.
+    disks_per_host: Option<u64>,
+    /// The last members are spares.
+    spares: usize,
+    idle: Vec<ReportedDisk>,
 }
 
 impl Story {
@@ -68,6 +75,9 @@ impl Story {
             repair: RepairReport::default(),
             backups: BackupHistory::default(),
             edit: None,
+            disks_per_host: None,
+            spares: 0,
+            idle: Vec::new(),
         }
     }
 
@@ -105,13 +115,21 @@ impl Story {
             id: member.id,
             name: member.name.clone(),
             zone: "z".to_owned(),
-            host: member.name.clone(),
+            host: (self.disks_per_host).map_or_else(|| member.name.clone(), |each| disks::host_of(member.id.0, each)),
             capacity_bytes: 1 << 40,
         });
-        let mut layout = Layout::new(members.collect(), 6);
-        if let Some(edit) = &self.edit {
+        let mut members = Vec::from_iter(members);
+        let spares = members.split_off(members.len() - self.spares);
+        let mut layout = match self.disks_per_host {
+            Some(_) => Layout::of_disks(members, 6),
+            None => Layout::new(members, 6),
+        };
+        let joins = spares
+            .into_iter()
+            .map(|spare| LayoutEdit::Join(spare, "a:1".to_owned()));
+        for edit in joins.chain(self.edit.clone()) {
             let change = LayoutChange {
-                edits: vec![edit.clone()],
+                edits: vec![edit],
                 ..LayoutChange::default()
             };
             layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
@@ -121,6 +139,7 @@ impl Story {
             layout: &layout,
             buckets: &self.buckets,
             reports: &self.reports,
+            idle: &self.idle,
             repair: &self.repair,
             backups: &self.backups,
             now_ms: NOW_MS,

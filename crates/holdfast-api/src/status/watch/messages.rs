@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
+use crate::http::IdleDisk;
 use crate::status::health::MemberReport;
 
 /// Limits the combined length of bucket and key in a sampled request, because several must fit into a
@@ -46,6 +47,11 @@ pub(super) enum WatchMessage {
     SizeWanted,
     /// The sender's report about itself.
     Report(Box<MemberReport>),
+    /// The sender lacks the list of idle directories that the receiver's report names.
+    IdleWanted,
+    IdlePart(IdleListPart),
+    /// The sender ends, because its disk has failed.
+    Failed(FailureReport),
     /// The sender wants the receiver's load for the next seconds.
     LoadWanted,
     Load(LoadPart),
@@ -67,12 +73,32 @@ pub(super) struct LoadPart {
     pub(super) entries: Vec<LoadEntry>,
 }
 
+/// One of the idle directories of the sender's host.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct IdleListPart {
+    /// The hash of the whole list, as in the sender's report.
+    pub(super) hash: u64,
+    pub(super) index: u8,
+    pub(super) count: u8,
+    pub(super) disk: IdleDisk,
+}
+
+/// The last report of a member.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct FailureReport {
+    pub(super) disk: IdleDisk,
+    pub(super) has_launcher: bool,
+}
+
 impl WatchMessage {
     pub(super) fn encode(&self) -> Vec<u8> {
         let value = match self {
             Self::ReportWanted => json!({ "report_wanted": true }),
             Self::SizeWanted => json!({ "report_wanted": true, "size_wanted": true }),
             Self::Report(report) => return encode_report(MemberReport::clone(report)),
+            Self::IdleWanted => json!({ "idle_wanted": true }),
+            Self::IdlePart(part) => json!({ "idle_part": part }),
+            Self::Failed(report) => json!({ "failed": report }),
             Self::Watching => json!({ "watching": true }),
             Self::Stats(stats) => json!({ "stats": stats }),
             Self::Requests(requests) => json!({ "requests": requests }),
@@ -115,7 +141,14 @@ impl WatchMessage {
         if let Some(part) = take("load") {
             return serde_json::from_value(part).ok().map(Self::Load);
         }
+        if let Some(part) = take("idle_part") {
+            return serde_json::from_value(part).ok().map(Self::IdlePart);
+        }
+        if let Some(report) = take("failed") {
+            return serde_json::from_value(report).ok().map(Self::Failed);
+        }
         let flags = [
+            ("idle_wanted", Self::IdleWanted),
             ("load_wanted", Self::LoadWanted),
             ("save_wanted", Self::SaveWanted),
             ("load_saved", Self::LoadSaved),
@@ -217,6 +250,8 @@ mod tests {
             conditions.raise(kind.name(), 1_000_000, "é\"".repeat(500));
         }
         let report = MemberReport {
+            path: Some("\"".repeat(200)),
+            idle_list: Some(u64::MAX),
             hints: vec![(u64::MAX, 1_000_000); 8],
             not_caught_up: vec![u64::MAX; 8],
             moves: Some(Default::default()),
@@ -235,6 +270,7 @@ mod tests {
             WatchMessage::Watching,
             WatchMessage::ReportWanted,
             WatchMessage::SizeWanted,
+            WatchMessage::IdleWanted,
             WatchMessage::LoadWanted,
             WatchMessage::SaveWanted,
             WatchMessage::LoadSaved,

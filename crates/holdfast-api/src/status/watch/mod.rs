@@ -5,10 +5,11 @@
 //! cluster.
 //!
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
-//! reports, to which `master_key` and `move_meter` contribute; `stats` measures the load, and
+//! reports, to which `disks`, `master_key` and `move_meter` contribute; `stats` measures the load, and
 //! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
 //! `overview` ask the members for their load. No other part of the node depends on this module.
 
+mod disks;
 mod event_history;
 mod master_key;
 mod messages;
@@ -35,11 +36,13 @@ use tokio::task::AbortHandle;
 use super::disk_reading::DiskReading;
 use super::event_json::EventFormatter;
 use crate::console::Sessions;
-use crate::http::TlsReloader;
+use crate::http::{HostDisks, TlsReloader};
+use disks::{IdleLists, ReceivedFailure};
 use event_history::EventHistory;
 use reports::MemberReports;
 use top::TopWindows;
 
+pub use disks::FailureReporter;
 pub(crate) use messages::SampledRequest;
 pub(crate) use stats::{NodeStats, StatsWindow, memory_bytes, node_stats};
 
@@ -58,6 +61,8 @@ struct PeerReports {
     stats: BTreeMap<NodeId, (Instant, Value)>,
     history: EventHistory,
     members: MemberReports,
+    idle_lists: IdleLists,
+    failures: BTreeMap<NodeId, ReceivedFailure>,
     /// The members that have saved their load since this server last asked them to.
     load_saved: BTreeSet<NodeId>,
 }
@@ -83,13 +88,19 @@ pub(crate) struct WatchState {
     /// The keyring keeps the result.
     master_key_file: DiskReading<()>,
     tls: Option<TlsReloader>,
+    disks: HostDisks,
     wake: Notify,
     began: Instant,
 }
 
 impl ClusterWatch {
     /// Starts the task. Call it within a tokio runtime.
-    pub(crate) fn begin(backend: Arc<Backend>, sessions: Arc<Sessions>, tls: Option<TlsReloader>) -> Self {
+    pub(crate) fn begin(
+        backend: Arc<Backend>,
+        sessions: Arc<Sessions>,
+        tls: Option<TlsReloader>,
+        disks: HostDisks,
+    ) -> Self {
         let state = Arc::new(WatchState {
             usage: UsageHistory::new(Arc::clone(&backend)),
             top: Mutex::default(),
@@ -101,6 +112,7 @@ impl ClusterWatch {
             store_size: DiskReading::default(),
             master_key_file: DiskReading::default(),
             tls,
+            disks,
             wake: Notify::new(),
             began: Instant::now(),
         });

@@ -15,6 +15,7 @@ use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
 
 use super::WatchState;
+use super::disks::hash_of;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
 use super::stats::most_owed;
@@ -47,6 +48,20 @@ pub(super) struct MemberReports {
     store_sizes: Option<[(Instant, u64); 2]>,
     size_wanted_at: Option<Instant>,
     moves: MoveMeter,
+}
+
+impl MemberReports {
+    /// The report of a member's present run, and when it arrived.
+    fn current(&self, member: &MemberStatus) -> Option<&(Instant, MemberReport)> {
+        let received = self.received.get(&member.id);
+        received.filter(|(_, report)| member.facts.as_ref().is_none_or(|facts| facts.run == report.run))
+    }
+
+    /// The hash of the idle list that a member has reported, and when that arrived.
+    pub(super) fn idle_list(&self, member: &MemberStatus) -> Option<(Instant, u64)> {
+        let (at, report) = self.current(member)?;
+        Some((*at, report.idle_list?))
+    }
 }
 
 impl WatchState {
@@ -85,11 +100,10 @@ impl WatchState {
         let asked_at = self.ask_for_reports();
         self.read_for_report(view).await;
         let has_answered = |member: &MemberStatus| {
-            self.reports()
-                .members
-                .received
-                .get(&member.id)
-                .is_some_and(|(at, _)| *at >= asked_at)
+            let reports = self.reports();
+            reports.members.received.get(&member.id).is_some_and(|(at, report)| {
+                *at >= asked_at && report.idle_list.is_none_or(|hash| reports.idle_lists.is_complete(hash))
+            })
         };
         let mut arrivals = self.report_arrived.subscribe();
         let others = || view.members.iter().filter(|member| member.up && member.id != view.node);
@@ -109,9 +123,7 @@ impl WatchState {
         };
         let mut reports = BTreeMap::from([(view.node, self.own_report(node, view))]);
         for member in &view.members {
-            if let Some((_, report)) = self.reports().members.received.get(&member.id)
-                && member.facts.as_ref().is_none_or(|facts| facts.run == report.run)
-            {
+            if let Some((_, report)) = self.reports().members.current(member) {
                 reports.insert(member.id, report.clone());
             }
         }
@@ -121,6 +133,7 @@ impl WatchState {
             layout: &node.layout(),
             buckets: &named_buckets(&registry),
             reports: &reports,
+            idle: &self.reported_disks(view),
             repair: &node.repair_report(),
             backups: &BackupHistory::cached(&registry),
             now_ms: unix_ms(),
@@ -191,7 +204,17 @@ impl WatchState {
                 .received
                 .retain(|member, _| layout.role(*member).is_some());
         }
-        self.reports().members.received.insert(from, (Instant::now(), report));
+        let (now, idle_list) = (Instant::now(), report.idle_list);
+        let lacks_list = {
+            let reports = &mut *self.reports();
+            let received = &mut reports.members.received;
+            received.insert(from, (now, report));
+            (reports.idle_lists).retain(|hash| received.values().any(|(_, report)| report.idle_list == Some(hash)));
+            idle_list.is_some_and(|hash| reports.idle_lists.should_ask(hash, now))
+        };
+        if lacks_list {
+            self.send_datagram(Some(from), &WatchMessage::IdleWanted.encode());
+        }
         self.report_arrived.send_replace(());
     }
 
@@ -201,6 +224,7 @@ impl WatchState {
         let scrub = view.checked.scrub;
         let read_wait = (node.running())
             .map(|running| (running.longest_load_wait()).max(running.store_statistics().longest_chunk_wait));
+        let read_wait = read_wait.max(node.running().map(|running| running.longest_disk_wait()));
         raise_stalled_disk(&self.backend.conditions, read_wait.unwrap_or_default());
         // We read the layout first, so that the completion of one change is never attributed to the next.
         let (layout, progress) = (node.layout(), node.move_progress());
@@ -210,6 +234,8 @@ impl WatchState {
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
+            path: self.own_path(),
+            idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             conditions: self.backend.conditions.all(),
             disk_bytes: node

@@ -1,5 +1,6 @@
 //! The commands `cluster …`, and those that ask all nodes or find some: `repair`, `top` and `locate`.
 
+mod disk_table;
 mod free_space;
 mod join_token;
 mod layout;
@@ -21,10 +22,11 @@ use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
 use crate::commands::buckets::ownership::{self, ClusterDefaultsArgs};
+use crate::commands::cluster::disk_table::{disk_table, member_state};
 use crate::commands::cluster::layout::LayoutCommand;
 use crate::commands::connection::RestArgs;
 use crate::failure::{Exit, Failure};
-use crate::terminal::print::{Printer, escape_control, table};
+use crate::terminal::print::{Printer, escape_control, print_warnings, table};
 
 /// Show the state of the cluster, and change its members
 #[derive(Subcommand, Debug)]
@@ -66,9 +68,9 @@ pub enum ClusterCommand {
     #[command(flatten)]
     Layout(LayoutCommand),
     Defaults(ClusterDefaultsArgs),
-    /// Put a node in maintenance, so that nobody is alerted while it is down
+    /// Put a node or a host in maintenance, so that nobody is alerted while it is down
     Maintenance {
-        /// Name or id of the node
+        /// Name or id of the node, or host:NAME for all disks of a host
         node: String,
         /// End the maintenance
         #[arg(long)]
@@ -136,7 +138,14 @@ async fn maintenance(rest: &RestArgs, node: &str, on: bool, json: bool) -> Resul
         rest.end_maintenance(node).await?
     };
     let mut out = Printer::new(json);
-    let sentence = format!("{node} is {} maintenance.", if on { "in" } else { "no longer in" });
+    let subject = match answer.members.len() {
+        0 | 1 => format!("{node} is"),
+        count => format!("All {count} members of {node} are"),
+    };
+    let sentence = format!("{subject} {} maintenance.", if on { "in" } else { "no longer in" });
+    if !json {
+        print_warnings(answer.warning.as_slice());
+    }
     out.line(sentence, || answer.into_json())?;
     out.finish()
 }
@@ -145,10 +154,14 @@ async fn maintenance(rest: &RestArgs, node: &str, on: bool, json: bool) -> Resul
 pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let cluster = rest.client()?.cluster().await?;
     let mut out = Printer::new(json);
-    let mut rows = table(&[
+    let mut head = vec![
         "node", "name", "zone", "state", "since", "hints", "boot", "disk", "capacity", "address", "s3", "rest",
         "version",
-    ]);
+    ];
+    if cluster.members_are_disks {
+        head.extend(["host", "path"]);
+    }
+    let mut rows = table(&head);
     for member in field!(cluster.members).items() {
         if json {
             let mut with_source = member.json().clone();
@@ -163,11 +176,11 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
                 .saturating_mul(100)
                 .checked_div(facts.disk_total_bytes)
         });
-        rows.add([
+        let cells = [
             member.id.clone(),
             member.name.clone(),
             member.zone.clone(),
-            state(&member),
+            member_state(&member),
             member.since.as_deref().unwrap_or("-").to_owned(),
             member.hints_owed.to_string(),
             facts.map_or(0, |facts| facts.boot).to_string(),
@@ -177,7 +190,10 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
             member.s3.clone(),
             member.rest.clone(),
             member.version.as_deref().unwrap_or("-").to_owned(),
-        ]);
+            member.host.clone(),
+            member.path.as_deref().unwrap_or("-").to_owned(),
+        ];
+        rows.add(cells.into_iter().take(head.len()));
     }
     if !json {
         out.lines(rows, || Value::Null)?;
@@ -213,13 +229,19 @@ async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
         if is_gateway {
             return cluster.json().clone();
         }
-        json!({
+        let mut summary = json!({
             "nodes": cluster.members.len(), "down": down, "maintenance": planned.len(), "status": cluster.sentence,
             "headline": field!(cluster.headline).json(), "level": field!(cluster.level).json(),
             "verdict": field!(cluster.verdict).json(), "findings": field!(cluster.findings).json(),
             "unsafe_no_sync": field!(cluster.unsafe_no_sync).json(), "forgetting": field!(cluster.forgetting).json(),
             "backup": field!(cluster.backup).json(),
-        })
+        });
+        if cluster.members_are_disks || !cluster.idle_disks.is_empty() {
+            for name in ["members_are_disks", "idle_disks", "tolerance"] {
+                summary[name] = cluster.json()[name].clone();
+            }
+        }
+        summary
     })?;
     out.finish()?;
     let is_alarm = cluster.level == "alarm";
@@ -242,7 +264,8 @@ async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     Err(failure.exit(exit))
 }
 
-/// The headline, and below it each finding with its advice, and then the last backup. Findings may share their advice.
+/// The headline, each finding with its advice, what may fail, the last backup, and the disks by host. Findings may
+/// share their advice.
 fn status_text(cluster: &RestAnswer<ClusterJson>) -> String {
     let headline = field!(cluster.headline).if_sent();
     let mut lines = vec![escape_control(headline.unwrap_or(&cluster.sentence)).into_owned()];
@@ -253,30 +276,12 @@ fn status_text(cluster: &RestAnswer<ClusterJson>) -> String {
         let advice = format!("  do: {}", escape_control(&finding.what_to_do));
         lines.extend(given.insert(advice.clone()).then_some(advice));
     }
+    let tolerance = cluster.tolerance.as_deref();
+    lines.extend(tolerance.map(|sentence| escape_control(sentence).into_owned()));
     let backup = cluster.backup.as_ref();
     lines.extend(backup.map(|backup| escape_control(&backup.message).into_owned()));
+    lines.extend((cluster.members_are_disks).then(|| format!("\n{}", disk_table(cluster))));
     lines.join("\n")
-}
-
-/// The state to show. A member that is not connected is down, even if gossip has not noticed.
-fn state(member: &MemberJson) -> String {
-    let state = if member.up || member.state == "stopped" {
-        &*member.state
-    } else {
-        "down"
-    };
-    let notes = [
-        Some(state.to_owned()),
-        member
-            .role
-            .as_deref()
-            .filter(|role| *role != "serving")
-            .map(str::to_owned),
-        member.maintenance.then(|| "maintenance".to_owned()),
-        member.disk_full.then(|| "disk full".to_owned()),
-        member.refill.map(|refill| format!("refilling {} %", refill.percent)),
-    ];
-    notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

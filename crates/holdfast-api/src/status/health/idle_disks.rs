@@ -1,0 +1,236 @@
+//! Findings about directories that no member serves: which host, which path, why, and what to do.
+//!
+//! There are two sources. A launcher's workers report its idle directories, and a member that fails
+//! sends its cause as it ends. The launcher's word is preferred, because it is kept up to date.
+//!
+//! **Weak**: if the launcher does not know which member served a path, and this node has no report of that
+//! member, then the idle directory and the member that is down are two findings.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::layout::MemberRole;
+use holdfast_core::types::ids::NodeId;
+use holdfast_objects::server::MemberStatus;
+
+use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::http::{IdleCause, IdleDisk};
+use crate::status::wording::{duration_text, join_names};
+
+/// More idle disks of one host and one cause become one finding, because they probably share a fault.
+const NAMED_APART_MAX: usize = 2;
+
+const SECRETS_WARNING: &str = "The old disk holds the cluster's secrets: erase or destroy it";
+
+/// An idle directory as a member reported it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ReportedDisk {
+    /// The member that reported it, which runs on the same host.
+    pub(crate) by: NodeId,
+    pub(crate) disk: IdleDisk,
+    /// Whether a launcher retries the directory.
+    pub(crate) has_launcher: bool,
+}
+
+/// An idle directory in the health summary.
+pub(crate) struct IdleDiskHealth {
+    pub(crate) host: String,
+    pub(crate) disk: IdleDisk,
+    /// The member that served there, while the layout has it.
+    pub(crate) member: Option<NodeId>,
+    /// That member is in maintenance, so nobody is alerted.
+    pub(crate) is_planned: bool,
+    pub(crate) advice: String,
+    has_launcher: bool,
+}
+
+impl IdleDiskHealth {
+    /// Whether it has the finding `disk_failed`.
+    pub(super) fn is_failure(&self) -> bool {
+        !self.is_planned && kind_of(self.disk.cause) == FindingKind::DiskFailed
+    }
+}
+
+impl ClusterHealth<'_> {
+    /// The idle directories of all hosts, by host and path.
+    pub(super) fn idle_disks(&self) -> Vec<IdleDiskHealth> {
+        let mut idle = BTreeMap::new();
+        // The last report of a member is obsolete once it is being replaced: its path may have a new disk.
+        let is_current = |reported: &&ReportedDisk| self.layout.role(reported.by) != Some(MemberRole::Gone);
+        for reported in self.idle.iter().filter(is_current) {
+            let (host, path) = (self.host(reported.by), &reported.disk.path);
+            // Ordering by length first puts `d2` before `d10`.
+            idle.entry((host, path.len(), path)).or_insert_with(|| {
+                let member = self.former_member(host, &reported.disk);
+                let mut judged = IdleDiskHealth {
+                    host: host.to_owned(),
+                    disk: reported.disk.clone(),
+                    member: member.map(|member| member.id),
+                    is_planned: member.is_some_and(|member| member.maintenance),
+                    advice: String::new(),
+                    has_launcher: reported.has_launcher,
+                };
+                judged.advice = self.next_step(&judged, member);
+                judged
+            });
+        }
+        idle.into_values().collect()
+    }
+
+    fn former_member(&self, host: &str, disk: &IdleDisk) -> Option<&MemberStatus> {
+        self.view.members.iter().find(|member| match disk.member {
+            Some(id) => member.id == NodeId(id),
+            None => !member.up && self.host(member.id) == host && self.path(member.id) == Some(&disk.path),
+        })
+    }
+
+    pub(super) fn idle_disk_findings(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
+        let mut groups: BTreeMap<_, Vec<&IdleDiskHealth>> = BTreeMap::new();
+        for one in idle.iter().filter(|one| !one.is_planned) {
+            groups.entry((&one.host, one.disk.cause.name())).or_default().push(one);
+        }
+        let mut findings = Vec::new();
+        for group in groups.values() {
+            if group.len() > NAMED_APART_MAX {
+                findings.push(self.finding_on_several(group));
+            } else {
+                findings.extend(group.iter().map(|one| self.finding_on_one(one)));
+            }
+        }
+        findings
+    }
+
+    fn finding_on_one(&self, idle: &IdleDiskHealth) -> HealthFinding {
+        let IdleDiskHealth { host, disk, .. } = idle;
+        let member = idle.member.and_then(|id| self.layout.member(id));
+        let name = member.map_or_else(String::new, |member| format!(" ({})", member.name));
+        let [what, _] = predicates(disk.cause);
+        let since = match disk.since_ms {
+            0 => String::new(),
+            since_ms => format!(
+                " It has been idle for {}.",
+                duration_text(self.now_ms.saturating_sub(since_ms))
+            ),
+        };
+        HealthFinding {
+            kind: kind_of(disk.cause),
+            text: format!(
+                "The disk at {} on host {host}{name} {what}{}.{since}",
+                disk.path,
+                after_colon(&disk.error)
+            ),
+            advice: idle.advice.clone(),
+        }
+    }
+
+    fn finding_on_several(&self, group: &[&IdleDiskHealth]) -> HealthFinding {
+        let IdleDiskHealth { host, disk, .. } = group[0];
+        let paths = Vec::from_iter(group.iter().map(|one| one.disk.path.as_str()));
+        let [_, what] = predicates(disk.cause);
+        let error = match after_colon(&disk.error) {
+            none if none.is_empty() => none,
+            error => format!(" The error of {}{error}.", disk.path),
+        };
+        let step = self.remedy(group[0], "its path", false);
+        HealthFinding {
+            kind: kind_of(disk.cause),
+            text: format!(
+                "{} disks on host {host} {what}: {}.{error}",
+                group.len(),
+                join_names(&paths)
+            ),
+            advice: match disk.cause {
+                IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted => {
+                    format!("first check what they share, such as a controller or a cable. Then, for each: {step}")
+                }
+                _ => format!("for each: {step}"),
+            },
+        }
+    }
+
+    fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> String {
+        let dead = member.filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
+        if let Some(command) = dead.and_then(|dead| self.command_to_replace(dead)) {
+            return format!("a new disk has joined in its place: run {command}. {SECRETS_WARNING}");
+        }
+        // The autopilot acts only while no other member is down (rule L2).
+        let is_automatic = self.layout.settings().replace_after_ms > 0
+            && (member.is_some() || idle.disk.member.is_some())
+            && !idle.is_planned
+            && (self.view.members.iter()).all(|other| other.up || Some(other.id) == idle.member);
+        let remedy = self.remedy(idle, &idle.disk.path, is_automatic);
+        match dead {
+            Some(dead) if !idle.has_launcher => format!("{remedy}. {}", self.replacement_advice(&[dead])),
+            Some(dead) if self.layout.is_serving(dead.id) && !idle.is_planned => format!(
+                "{remedy}. Meanwhile {} is down. The autopilot {}",
+                dead.name,
+                self.autopilot_plan(dead)
+            ),
+            _ => remedy,
+        }
+    }
+
+    fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
+        let check = format!("check the disk and the kernel's log on {}", idle.host);
+        if !idle.has_launcher {
+            return match idle.disk.cause {
+                IdleCause::Full => format!("enlarge the file system of {path}, or delete other files on it"),
+                _ => format!(
+                    "{check}, and start the node again. A disk that you take out holds the cluster's secrets: erase \
+                     or destroy it"
+                ),
+            };
+        }
+        let then = if is_automatic {
+            "the cluster takes it within a minute"
+        } else {
+            "it joins within a minute, and `holdfast cluster status` prints the command that gives it data"
+        };
+        let swap = format!("mount an empty disk at {path}: {then}. {SECRETS_WARNING}");
+        match idle.disk.cause {
+            IdleCause::Failed | IdleCause::Hung => format!("{check}. If it is broken, {swap}"),
+            IdleCause::Retired | IdleCause::Removed => swap,
+            IdleCause::NotMounted => format!("mount the disk again. If it is broken, {swap}"),
+            IdleCause::Full => {
+                format!("enlarge the file system of {path}, or delete other files on it; it is retried once a minute")
+            }
+            IdleCause::Refused => match idle.disk.advice.as_str() {
+                "" => format!("remove the cause, or mount an empty disk at {path}; it is retried once a minute"),
+                advice => format!("{advice}; it is retried once a minute"),
+            },
+            IdleCause::Waiting => {
+                "keep all members up, and finish an upgrade; the disk then joins by itself".to_owned()
+            }
+        }
+    }
+}
+
+const fn kind_of(cause: IdleCause) -> FindingKind {
+    match cause {
+        IdleCause::Removed | IdleCause::Waiting => FindingKind::DiskUnused,
+        _ => FindingKind::DiskFailed,
+    }
+}
+
+/// What a sentence says of one disk, and of several.
+const fn predicates(cause: IdleCause) -> [&'static str; 2] {
+    match cause {
+        IdleCause::Failed => ["has failed", "have failed"],
+        IdleCause::Hung => ["hangs", "hang"],
+        IdleCause::Full => ["is too full to start", "are too full to start"],
+        IdleCause::NotMounted => ["is not mounted", "are not mounted"],
+        IdleCause::Refused => ["is refused", "are refused"],
+        IdleCause::Retired => [
+            "is retired after three failures in an hour",
+            "are retired after three failures in an hour",
+        ],
+        IdleCause::Removed => ["was removed from the cluster", "were removed from the cluster"],
+        IdleCause::Waiting => ["waits to join", "wait to join"],
+    }
+}
+
+fn after_colon(error: &str) -> String {
+    match error.trim_end_matches('.') {
+        "" => String::new(),
+        error => format!(": {error}"),
+    }
+}
