@@ -18,7 +18,7 @@ from pods import docker
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 USER = 65532
-SETTINGS = ["HOLDFAST_DATA=/mnt/d{1..4}", "HOLDFAST_UNSAFE_DISK_RETRY_S=2"]
+SETTINGS = ["HOLDFAST_DATA=/mnt/d{1..4}", "HOLDFAST_UNSAFE_DISK_TIMEOUT_S=10"]
 
 
 @contextmanager
