@@ -20,6 +20,7 @@ use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, interval_at};
@@ -90,6 +91,12 @@ impl Founder {
             registrar: Registrar::new(config.data, state, config.secret.as_ref()),
             token,
         })
+    }
+
+    /// Refuses nodes below this format level from now on. They could not read the payload, and would be members
+    /// that never start.
+    pub fn require_level(&self, level_min: u16) {
+        self.registrar.level_min.store(level_min, Ordering::Relaxed);
     }
 
     /// The token that the operator gives to the other nodes.

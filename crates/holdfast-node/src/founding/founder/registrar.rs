@@ -19,6 +19,7 @@ use holdfast_core::types::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -35,6 +36,8 @@ pub struct Registrar {
     secret: Option<SharedSecret>,
     state: Mutex<FoundingState>,
     progress: watch::Sender<FoundingProgress>,
+    /// The lowest format level that a node may register with.
+    pub(super) level_min: AtomicU16,
 }
 
 impl std::fmt::Debug for Registrar {
@@ -57,6 +60,10 @@ impl Admitter for Registrar {
             secret: self.secret.clone(),
             admits_by_secret: true,
         })
+    }
+
+    fn level_min(&self) -> u16 {
+        self.level_min.load(Ordering::Relaxed)
     }
 
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
@@ -92,6 +99,7 @@ impl Registrar {
             secret: secret.cloned(),
             state: Mutex::new(state),
             progress,
+            level_min: AtomicU16::new(1),
         })
     }
 
