@@ -33,7 +33,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::RefutationLeftOut, 0),
     (Planted::HearsayBelieved, 269),
     (Planted::RowsNotLoaded, 0),
-    (Planted::RemountTakenForKill, 0),
+    (Planted::RemountTakenForKill, 275),
     (Planted::MajorityOfOne, 2),
     (Planted::ProposalLeftUnfinished, 4),
     (Planted::StandInVotes, 2),

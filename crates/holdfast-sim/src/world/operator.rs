@@ -24,6 +24,11 @@ pub(super) struct AskedChange {
     preview: Option<Layout>,
 }
 
+fn join(member: Member) -> (Situation, Vec<LayoutEdit>) {
+    let address = format!("{}:9002", member.id);
+    (Situation::Joins, vec![LayoutEdit::Join(member, address)])
+}
+
 impl World {
     pub(super) fn operate(&mut self, monitor: &mut Monitor) {
         let Some(plan) = self.plan.changes.filter(|_| !self.healed) else {
@@ -82,7 +87,7 @@ impl World {
     }
 
     fn draw_edits(&mut self, plan: ChangePlan, layout: &Layout) -> Option<(Situation, Vec<LayoutEdit>)> {
-        use LayoutEdit::{Add, Cancel, Drain, Join, Remove, Replace, Tune, Update};
+        use LayoutEdit::{Add, Cancel, Drain, Remove, Replace, Tune, Update};
         let dead = self
             .members
             .iter()
@@ -95,6 +100,7 @@ impl World {
             layout.with_role(MemberRole::Spare),
         );
         spares.retain(|spare| entrances.contains(spare));
+        spares.truncate(spares.len().saturating_sub(plan.has_autopilot.into()));
         let has_hung_disk = self.has_hung_disk();
         let rng = &mut self.change_rng;
         let (old, spare) = (*rng.pick(&serving), spares.first().copied());
@@ -109,16 +115,22 @@ impl World {
         if plan.has_autopilot && (dead.is_some() || has_hung_disk) {
             return None;
         }
+        if plan.has_autopilot {
+            // Operators leave the victim and one spare to the autopilot.
+            if let Some(unborn) = unborn.filter(|_| layout.with_role(MemberRole::Spare).is_empty()) {
+                return Some(join(self.plan.member(unborn.0)));
+            }
+            if old == self.ids[self.plan.victim()] {
+                return None;
+            }
+        }
         let surplus = serving
             .iter()
             .filter(|node| Some(**node) != dead)
             .count()
             .saturating_sub(plan.serving_min);
         Some(match rng.weighted(&[20, 20, 15, 10, 10, 10, 30, 3, 3]) {
-            0 => (
-                Situation::Joins,
-                vec![Join(self.plan.member(unborn?.0), format!("{}:9002", unborn?))],
-            ),
+            0 => join(self.plan.member(unborn?.0)),
             1 => (Situation::Adds, spare.map(|_| spares.into_iter().map(Add).collect())?),
             2 => (Situation::Replacements, vec![Replace { old, new: spare? }]),
             3 if surplus > 0 => {

@@ -40,6 +40,10 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
             "copies would lie in {} instead of {now}, so a spare of its zone must join",
             counted(then as u64, "zone", "zones")
         ),
+        AutopilotObstacle::FewerHosts { now, then } => format!(
+            "copies would lie on {} instead of {now}, so a spare of its host must join",
+            counted(then as u64, "host", "hosts")
+        ),
         AutopilotObstacle::NoRoom {
             member,
             used_bytes,
@@ -73,8 +77,8 @@ impl ClusterHealth<'_> {
             ),
             advice: "`holdfast repair --lost` lists them; copy them from a restored backup, or delete them".to_owned(),
         });
-        let is_one_down = self.members_up().count() + 1 == self.view.members.len();
-        let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_one_down);
+        let is_any_down = self.members_up().count() < self.view.members.len();
+        let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_any_down);
         let blocked = blocked.map(|(_, condition)| HealthFinding {
             kind: FindingKind::NodeDown,
             text: format!("The autopilot cannot replace {}.", condition.detail),

@@ -66,6 +66,9 @@ impl Inner {
             AutopilotObstacle::FewerZones { now, then } => {
                 format!("copies would lie in {then} zones instead of {now}. Let a spare of its zone join")
             }
+            AutopilotObstacle::FewerHosts { now, then } => {
+                format!("copies would lie on {then} hosts instead of {now}. Let a spare of its host join")
+            }
             AutopilotObstacle::NoRoom {
                 member,
                 used_bytes,
