@@ -286,6 +286,8 @@ mod tests {
             "9cbb5c94d5ab4fd6fb1fd4a2797b610a8c9fe3740c125034e8d5708b9aaa89bd",
         );
         assert_eq!(hex(&Layout::new(members(3), 3).encode()), golden);
+        let of_disks = format!("03{}", &golden[2..]);
+        assert_eq!(hex(&Layout::of_disks(members(3), 3).encode()), of_disks);
     }
 
     #[test]

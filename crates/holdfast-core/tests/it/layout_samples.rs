@@ -114,10 +114,6 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
         ("layout-adopt-moving", ask(LayoutRequest::Adopt(moving()))),
         ("layout-adopt-disks", ask(LayoutRequest::Adopt(of_disks()))),
-        (
-            "layout-adopt-founded-of-disks",
-            ask(LayoutRequest::Adopt(Arc::new(Layout::of_disks(vec![member(1)], 1)))),
-        ),
         ("layout-report", ask(LayoutRequest::Report)),
         ("layout-prepare", ask(LayoutRequest::Prepare(BALLOT))),
         ("layout-accept", ask(LayoutRequest::Accept(BALLOT, joint()))),
