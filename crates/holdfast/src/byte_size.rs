@@ -7,6 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::de::{self, Deserialize, Deserializer};
+use serde::{Serialize, Serializer};
 
 /// A number of bytes, written with or without a unit: `4096`, `8MiB`, `2TB`.
 ///
@@ -30,6 +31,13 @@ impl<'de> Deserialize<'de> for ByteSize {
             other => other.to_string(),
         };
         text.parse().map_err(de::Error::custom)
+    }
+}
+
+impl Serialize for ByteSize {
+    /// As text, because the integers of TOML end at 63 bits.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
     }
 }
 

@@ -291,7 +291,7 @@ impl RestArgs {
         let is_local = parse_endpoints(self.to.rest_endpoint.as_deref(), self.to.rest_endpoints.as_deref()).is_none();
         if is_local
             && !has_token_flag()
-            && let Some(Ok(token)) = LocalNode::in_environment().map(|node| node.admin_token())
+            && let Some(Ok(token)) = LocalNode::in_environment().map(LocalNode::admin_token)
         {
             return Ok(token);
         }
@@ -321,7 +321,7 @@ pub fn with_trust(urls: Vec<Url>, bundle: Option<&Path>) -> Result<Endpoints, Fa
     let trusted = match bundle.filter(|path| !path.as_os_str().is_empty()) {
         _ if !endpoints.uses_tls() => return Ok(endpoints),
         Some(path) => TrustedAuthorities::Only(ca_bundle::read(path)?),
-        None if let Some(path) = LocalNode::in_environment().and_then(|node| node.ca_bundle()) => {
+        None if let Some(path) = LocalNode::in_environment().and_then(LocalNode::ca_bundle) => {
             TrustedAuthorities::SystemAnd(ca_bundle::read(&path)?)
         }
         None => TrustedAuthorities::System,

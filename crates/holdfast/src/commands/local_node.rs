@@ -3,17 +3,22 @@
 //! Commands that run beside a node (`docker exec`, `kubectl exec`, a shell with the same
 //! environment) read the same environment and configuration file as the node, and the keys and ports
 //! in its data directory. So they need no flags.
+//!
+//! Of several directories, any may hang or hold outdated secrets. So one with a running worker is
+//! preferred: a worker keeps these files current.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use clap::Parser;
-use holdfast_node::identity::NodeIdentity;
 use holdfast_node::identity::keyring::Keyring;
+use holdfast_node::identity::{NodeIdentity, is_removed};
 use reqwest::Url;
 
-use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, ServerConfig, load_for_client};
+use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, ServerConfig, load_for_client, probe};
 use crate::failure::Failure;
+use crate::server::data_dir::is_in_use;
 
 /// Limits how much of a key or token file is used. Real ones are far shorter.
 const FILE_BYTES_MAX: usize = 4096;
@@ -32,7 +37,8 @@ pub struct LocalNode {
 
 impl LocalNode {
     /// Uses the environment, and a configuration file from the argument or the environment.
-    pub fn find(file: Option<PathBuf>) -> Result<Self, Failure> {
+    /// `data` goes before both.
+    pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<Self, Failure> {
         let parsed = EnvironmentSettings::try_parse_from(["holdfast"]).map_err(|error| {
             Failure::usage(
                 format!(
@@ -44,7 +50,11 @@ impl LocalNode {
         })?;
         let mut server = parsed.server;
         server.config = file.or(server.config);
-        let config = load_for_client(server)?;
+        server.settings.data = data.or(server.settings.data);
+        let mut config = load_for_client(server)?;
+        if config.needs_launcher() {
+            config.data = best_directory(&config.directories)?;
+        }
         Ok(Self {
             ports: ServedPorts::find(&config),
             config,
@@ -52,12 +62,13 @@ impl LocalNode {
     }
 
     /// `None` unless the environment names the data directory or configuration file of a node.
-    pub fn in_environment() -> Option<Self> {
+    pub fn in_environment() -> Option<&'static Self> {
+        // A command asks several times, and must wait for a dead disk only once.
+        static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        if is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG") {
-            return Self::find(None).ok();
-        }
-        None
+        let is_named = is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG");
+        let find = || is_named.then(|| Self::find(None, None).ok()).flatten();
+        FOUND.get_or_init(find).as_ref()
     }
 
     pub fn rest(&self) -> Result<Url, Failure> {
@@ -133,14 +144,41 @@ impl LocalNode {
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(FILE_BYTES_MAX)]);
         Ok(text.into_owned())
     }
+}
 
-    pub fn with_data(mut self, data: Option<PathBuf>) -> Self {
-        if let Some(data) = data {
-            self.config.data = data;
-            self.ports = ServedPorts::find(&self.config);
-        }
-        self
+/// How well a directory can stand for the machine, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Suitability {
+    RunningMember,
+    StoppedMember,
+    /// Reading from it gives the user an error that names the cause.
+    Other,
+}
+
+fn suitability(data: &Path) -> Suitability {
+    let has_secrets = std::fs::read(data.join("admin-token")).is_ok() && !is_removed(data);
+    match (has_secrets, is_in_use(data)) {
+        (true, true) => Suitability::RunningMember,
+        (true, false) => Suitability::StoppedMember,
+        (false, _) => Suitability::Other,
     }
+}
+
+fn best_directory(directories: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let mut answers = Vec::new();
+    for (index, suitability) in probe::answers_within(directories, probe::TIMEOUT, suitability) {
+        answers.push((suitability, index));
+        if suitability == Suitability::RunningMember {
+            break;
+        }
+    }
+    let (_, index) = answers.into_iter().min().ok_or_else(|| {
+        Failure::new(
+            format!("none of the {} data directories answers", directories.len()),
+            "check the kernel's log for errors of the disks or their controller",
+        )
+    })?;
+    Ok(directories[index].clone())
 }
 
 /// The address to connect to, for a port that may listen on all interfaces.
@@ -155,7 +193,21 @@ fn dial_address(bound: SocketAddr) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
-    use super::dial_address;
+    use super::*;
+
+    #[test]
+    fn the_directory_of_a_running_worker_is_preferred() {
+        let root = std::env::temp_dir().join(format!("holdfast-local-{}", std::process::id()));
+        let directories = ["missing", "stopped", "running"].map(|name| root.join(name));
+        for member in &directories[1..] {
+            std::fs::create_dir_all(member).expect("makes");
+            std::fs::write(member.join("admin-token"), "token").expect("writes");
+        }
+        assert_eq!(best_directory(&directories).as_ref(), Ok(&directories[1]));
+        let _running = crate::server::data_dir::DataDir::open(&directories[2]).expect("locks");
+        assert_eq!(best_directory(&directories).as_ref(), Ok(&directories[2]));
+        std::fs::remove_dir_all(root).expect("cleans up");
+    }
 
     #[test]
     fn whoever_listens_everywhere_is_dialled_on_loopback() {

@@ -61,6 +61,8 @@ mod tests {
         assert_eq!(settings.bind, Some("::1".parse().expect("an address")));
         assert_eq!(settings.found, Some(3));
         assert_eq!(parse("capacity = 5").expect("valid").capacity, Some(ByteSize(5)));
+        let listed = parse("data = ['/a', '/b']").expect("valid");
+        assert_eq!(listed.data, Some(vec!["/a".into(), "/b".into()]));
         assert_eq!(parse("").expect("valid"), NodeSettings::default());
     }
 
@@ -70,6 +72,7 @@ mod tests {
             ("data = 'x'\n\ntls_crt = 'y'\n", "line 3: unknown key `tls_crt`"),
             ("data = 'x'\ns3_bind = 'here'\n", "line 2, s3_bind: "),
             ("data = \n", "line 1"),
+            ("data = 3\n", "line 1, data: expected a path"),
             ("capacity = '1.5TB'", "line 1, capacity: "),
         ] {
             let error = parse(text).expect_err(text).to_string();

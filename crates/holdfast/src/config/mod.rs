@@ -5,18 +5,21 @@
 //! key is refused: a misspelt `tls_cert` that is ignored would be a node without TLS.
 
 mod bootstrap;
+mod data_list;
 mod environment;
 mod file;
 pub mod host_names;
 mod minio;
+pub mod probe;
 mod resolve;
 mod secret_files;
 mod served_ports;
 mod settings;
 mod slips;
+mod worker;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -27,13 +30,16 @@ use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::JoinSecretFile;
 use holdfast_node::runtime::{GcSettings, RepairIntervals};
 use holdfast_s3::website::WebsiteHosts;
+use serde::{Deserialize, Serialize};
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
 pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use served_ports::ServedPorts;
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
+pub use worker::DiskSlot;
 
+use crate::config::data_list::data_directories;
 use crate::failure::Failure;
 use crate::secret_file;
 
@@ -53,8 +59,16 @@ pub struct ServerArgs {
 /// The complete configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// The data directory.
+    /// The data directory of this node. A launcher has none, and must use `directories`.
     pub data: PathBuf,
+    /// All directories of `--data`: at least one.
+    pub directories: Vec<PathBuf>,
+    /// `None` unless a launcher has started this node.
+    pub worker: Option<DiskSlot>,
+    /// Overrules the part of rule K1 that gives each directory a disk of its own.
+    pub allow_shared_disk: bool,
+    /// How long a disk operation or a worker may hang (rule K3).
+    pub disk_timeout: Duration,
     pub name: String,
     pub zone: String,
     pub host: String,
@@ -126,35 +140,66 @@ impl ServerConfig {
     }
 }
 
-/// The configuration of `holdfast server`, from all sources. It keeps the caller's `warnings`.
-pub fn load(args: ServerArgs, mut warnings: Vec<String>) -> Result<ServerConfig, Failure> {
-    let has_file = args.config.is_some();
-    let (settings, minio_root) = merge_sources(args, &mut warnings)?;
-    let settings = settings.read_secret_files(&mut warnings)?;
-    let is_member = holdfast_node::identity::directory(&settings.data_dir()).exists();
-    let mut config = match resolve(settings.clone()) {
-        // A member no longer needs the settings that brought it into its cluster. The operator may
-        // have removed some, such as the token. What is left must not keep the node from starting.
-        Err(_) if is_member => resolve(settings.clone().without_bootstrap())?,
-        resolved => resolved?,
-    };
-    // Release 0.1.0 promised that this secret admits no new node after the founding.
-    config.join_secret_file = settings.cluster_secret_file.clone().map(|path| JoinSecretFile {
-        path,
-        admits_new_nodes: settings.admit_by_secret == Some(true),
-    });
-    match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
-        Ok(seeds) => config.seeds = seeds,
-        Err(why) => warnings.push(format!("--join is ignored: {why}")),
-    }
-    config.root_key = config.root_key.or(minio_root);
-    let expects_peers = settings.advertise.is_some() || settings.node_advertise.is_some();
-    config.is_standalone = config.root_key.is_some() && !has_file && !expects_peers;
-    config.warnings.extend(warnings);
-    Ok(config)
+/// Everything that the sources say, secrets included. A launcher sends it to its workers, because
+/// a file may have changed since the start, and a pipe cannot be read again.
+#[derive(Serialize, Deserialize, Debug, Clone)]
+pub struct Sources {
+    settings: NodeSettings,
+    /// The id and the secret of MinIO's root user.
+    minio_root: Option<(String, String)>,
+    has_file: bool,
+    /// A member no longer needs the settings that brought it into its cluster. The operator may
+    /// have removed some, such as the token. What is left must not keep the node from starting.
+    ignores_bootstrap: bool,
+    warnings: Vec<String>,
 }
 
-/// The same for client commands on the machine of a node. They ignore the settings for founding and
+/// Reads all sources. It keeps the caller's `warnings`.
+pub fn gather(args: ServerArgs, mut warnings: Vec<String>) -> Result<Sources, Failure> {
+    let has_file = args.config.is_some();
+    let (settings, minio_root) = merge_sources(args, &mut warnings)?;
+    let mut settings = settings.read_secret_files(&mut warnings)?;
+    let directories = data_directories(settings.data.as_deref())?;
+    settings.data = Some(directories.clone());
+    let has_identity = |data: &Path| holdfast_node::identity::directory(data).exists();
+    let holds_member = || probe::answers_within(&directories, probe::TIMEOUT, has_identity).any(|(_, found)| found);
+    Ok(Sources {
+        ignores_bootstrap: resolve(settings.clone()).is_err() && holds_member(),
+        settings,
+        minio_root: minio_root.map(|root| (root.id, root.secret)),
+        has_file,
+        warnings,
+    })
+}
+
+impl Sources {
+    /// Reads no data directory, so a dead disk cannot block it.
+    pub fn resolve(self) -> Result<ServerConfig, Failure> {
+        let settings = self.settings;
+        let mut config = resolve(if self.ignores_bootstrap {
+            settings.clone().without_bootstrap()
+        } else {
+            settings.clone()
+        })?;
+        config.warnings.extend(self.warnings);
+        // Release 0.1.0 promised that this secret admits no new node after the founding.
+        config.join_secret_file = settings.cluster_secret_file.map(|path| JoinSecretFile {
+            path,
+            admits_new_nodes: settings.admit_by_secret == Some(true),
+        });
+        match settings.join.map(|join| Seeds::parse(&join, NODE_PORT)).transpose() {
+            Ok(seeds) => config.seeds = seeds,
+            Err(why) => config.warnings.push(format!("--join is ignored: {why}")),
+        }
+        let minio_root = self.minio_root.map(|(id, secret)| RootKey { id, secret });
+        config.root_key = config.root_key.or(minio_root);
+        let expects_peers = settings.advertise.is_some() || settings.node_advertise.is_some();
+        config.is_standalone = config.root_key.is_some() && !self.has_file && !expects_peers;
+        Ok(config)
+    }
+}
+
+/// The configuration for client commands on the machine of a node. They ignore the settings for founding and
 /// joining, which may be set where only the server reads them, such as a systemd unit.
 pub fn load_for_client(args: ServerArgs) -> Result<ServerConfig, Failure> {
     resolve(NodeSettings {
@@ -189,6 +234,24 @@ fn merge_sources(args: ServerArgs, warnings: &mut Vec<String>) -> Result<(NodeSe
 mod tests {
     use super::*;
 
+    fn load(args: ServerArgs, warnings: Vec<String>) -> Result<ServerConfig, Failure> {
+        gather(args, warnings)?.resolve()
+    }
+
+    #[test]
+    fn a_worker_resolves_what_its_launcher_has_gathered() {
+        let file = "data = '/mnt/d{1..2}'\ncapacity = '18000PB'\ndisk_lost = 'give-up'\nbind = '::1'";
+        let args = ServerArgs {
+            config: None,
+            check: false,
+            settings: toml::from_str(file).expect("settings"),
+        };
+        let gathered = gather(args, Vec::new()).expect("valid");
+        let sent = serde_json::to_string(&gathered).expect("serialises");
+        let received: Sources = serde_json::from_str(&sent).expect("reads back");
+        assert_eq!(received.resolve().expect("valid"), gathered.resolve().expect("valid"));
+    }
+
     /// The operator may remove the secret from the settings once the cluster is founded.
     #[test]
     fn bootstrap_settings_matter_to_new_nodes_only() {
@@ -198,7 +261,7 @@ mod tests {
             config: None,
             check: false,
             settings: NodeSettings {
-                data: Some(data.clone()),
+                data: Some(vec![data.clone()]),
                 cluster_of: Some(5),
                 join: Some("a.example".to_owned()),
                 bind: Some("::".parse().expect("an address")),

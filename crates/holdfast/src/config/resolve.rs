@@ -1,6 +1,7 @@
 //! Turns settings into a configuration: fills in defaults and refuses contradictions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::time::Duration;
 
 use holdfast_api::http::{TlsFiles, TrustedProxies};
@@ -12,8 +13,9 @@ use holdfast_s3::configuration::lifecycle::DAY_MS;
 use holdfast_s3::model::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
+use crate::config::data_list::data_directories;
 use crate::config::host_names::{base_domains, website_hosts};
-use crate::config::{LogFormat, NodeSettings, ServerConfig, slips};
+use crate::config::{LogFormat, NodeSettings, ServerConfig, slips, worker};
 use crate::failure::Failure;
 
 pub(super) const S3_PORT: u16 = 9000;
@@ -24,6 +26,11 @@ pub const NODE_PORT: u16 = 9002;
 
 /// Half of the 10 s after which `docker stop` kills a process.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
+
+/// A disk that takes longer for one operation counts as failed (rule K3).
+const DISK_TIMEOUT_S: u64 = 60;
+
+pub(super) const NAME_BYTES_MAX: usize = 64;
 
 /// Shorter secrets could be guessed by asking a node.
 pub const SECRET_BYTES_MIN: usize = 16;
@@ -42,7 +49,8 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
             "give each a port of its own with --s3-bind, --rest-bind and --node-bind",
         ));
     }
-    let tls = tls(&settings)?;
+    let directories = data_directories(settings.data.as_deref())?;
+    let tls = tls(&settings, &directories[0])?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let host = |bound: SocketAddr| advertised_host(settings.advertise.as_deref(), bound);
     let endpoint = |bound: SocketAddr| format!("{scheme}://{}", with_port(&host(bound), bound.port()));
@@ -53,8 +61,12 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
     let bootstrap = bootstrap_mode(&settings, &node_advertise)?;
     check_reachable(&bootstrap, node_bind, &settings)?;
     let hostname = hostname();
-    Ok(ServerConfig {
-        data: settings.data_dir(),
+    let config = ServerConfig {
+        data: directories[0].clone(),
+        directories,
+        worker: None,
+        allow_shared_disk: settings.allow_shared_disk == Some(true),
+        disk_timeout: disk_timeout(&settings),
         name: name("name", settings.name.clone().unwrap_or_else(|| hostname.clone()))?,
         zone: name(
             "zone",
@@ -103,7 +115,14 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
         shutdown_delay: settings.shutdown_delay_s.map_or(SHUTDOWN_DELAY, Duration::from_secs),
         log_format: settings.log_format.unwrap_or_else(default_log_format),
         log: settings.log.clone().unwrap_or_else(|| "info".to_owned()),
-    })
+    };
+    worker::check_ports(&config)?;
+    Ok(config)
+}
+
+fn disk_timeout(settings: &NodeSettings) -> Duration {
+    let timeout_s = settings.unsafe_disk_timeout_s.unwrap_or(DISK_TIMEOUT_S);
+    Duration::from_secs(timeout_s.clamp(1, DISK_TIMEOUT_S))
 }
 
 fn forgetting(settings: &NodeSettings) -> GcSettings {
@@ -130,10 +149,10 @@ pub const AUTO_TLS_FILE: &str = "identity/tls.pem";
 /// With `--tls-auto`, the file in the data directory that clients trust.
 pub const AUTHORITY_FILE: &str = "identity/ca.pem";
 
-fn tls(settings: &NodeSettings) -> Result<Option<TlsFiles>, Failure> {
+fn tls(settings: &NodeSettings, data: &Path) -> Result<Option<TlsFiles>, Failure> {
     match (settings.tls_cert.clone(), settings.tls_key.clone()) {
         (None, None) if settings.tls_auto == Some(true) => {
-            let key = settings.data_dir().join(AUTO_TLS_FILE);
+            let key = data.join(AUTO_TLS_FILE);
             Ok(Some(TlsFiles {
                 certificate: key.clone(),
                 key,
@@ -232,7 +251,7 @@ fn non_empty(text: &Option<String>) -> Option<String> {
 
 /// Names appear in logs and lists of all nodes. A line break in one could forge a log line.
 fn name(what: &str, name: String) -> Result<String, Failure> {
-    if name.is_empty() || name.len() > 64 || name.chars().any(|c| c.is_control() || c.is_whitespace()) {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(|c| c.is_control() || c.is_whitespace()) {
         return Err(Failure::usage(
             format!("`{}` cannot be a {what}", name.escape_debug()),
             "use 1 to 64 characters without spaces",

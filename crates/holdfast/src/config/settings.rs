@@ -8,19 +8,24 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::byte_size::ByteSize;
+use crate::config::data_list::one_or_several;
 
 /// What one source sets. `None` leaves the decision to the next source.
-#[derive(Args, Deserialize, Debug, Default, Clone, PartialEq, Eq)]
+#[derive(Args, Serialize, Deserialize, Debug, Default, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeSettings {
-    /// Directory in which the node keeps everything [default: holdfast-data]
+    /// Directory in which the node keeps everything, or one for each disk: `/mnt/d{1..12}` [default:
+    /// holdfast-data]
     ///
+    /// Each directory is a member, with two ports of its own from the node port on. Keep their order,
+    /// and add new ones at the end. `{1..12}`, `{01...12}` and `{a,b}` also work without a shell.
     /// With deploy/holdfast.service the unit sets it, and the configuration file cannot change it.
-    #[arg(long, env = "HOLDFAST_DATA", value_name = "DIR")]
-    pub data: Option<PathBuf>,
+    #[arg(long, env = "HOLDFAST_DATA", value_name = "DIR", num_args = 1..)]
+    #[serde(deserialize_with = "one_or_several", skip_serializing_if = "Option::is_none")]
+    pub data: Option<Vec<PathBuf>>,
 
     /// Found a cluster of N nodes: wait until N nodes, this one included, have registered
     ///
@@ -66,7 +71,7 @@ pub struct NodeSettings {
     pub admit_by_secret: Option<bool>,
     /// Name of this node, for people [default: the host name]
     ///
-    /// Settled when the node joins its cluster.
+    /// Settled when the node joins its cluster. Several directories are named NAME-d1, NAME-d2 and so on.
     #[arg(long, env = "HOLDFAST_NAME", value_name = "NAME", help_heading = "Cluster")]
     pub name: Option<String>,
     /// Zone of this node. Copies are spread over zones first [default: default]
@@ -82,7 +87,7 @@ pub struct NodeSettings {
     /// The capacity of this node, for example 2TB. Nodes get data in proportion to it
     /// [default: the size of the disk]
     ///
-    /// Once the node has joined, use `holdfast cluster set`.
+    /// With several directories, that of each. Once the node has joined, use `holdfast cluster set`.
     #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "Cluster")]
     pub capacity: Option<ByteSize>,
 
@@ -96,6 +101,9 @@ pub struct NodeSettings {
     #[arg(long, env = "HOLDFAST_REST_BIND", value_name = "IP:PORT", help_heading = "Addresses")]
     pub rest_bind: Option<SocketAddr>,
     /// Where the port for other nodes listens, TCP and UDP [default: port 9002 of --bind]
+    ///
+    /// With several directories, the first has this port and the next one for REST, the second the two
+    /// after those, and so on.
     #[arg(long, env = "HOLDFAST_NODE_BIND", value_name = "IP:PORT", help_heading = "Addresses")]
     pub node_bind: Option<SocketAddr>,
     /// Host name or address at which others reach this node [default: that of --bind, or the host
@@ -279,6 +287,13 @@ pub struct NodeSettings {
     )]
     pub first_secret_key: Option<String>,
 
+    /// Use an empty one of several directories although it lies on the root file system, or on that
+    /// of another
+    ///
+    /// A disk that is not mounted then fills the system's disk, and one failed disk can take several
+    /// copies of an object.
+    #[arg(long, env = "HOLDFAST_ALLOW_SHARED_DISK", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Disk")]
+    pub allow_shared_disk: Option<bool>,
     /// Acknowledge writes before they are on disk: a power cut LOSES them
     ///
     /// Only for comparisons with stores that do the same. The log, /metrics and `holdfast cluster
@@ -327,6 +342,8 @@ pub struct NodeSettings {
 
     /// Client connections at a time, on both ports together [default: 4096, or what open files and
     /// memory allow]
+    ///
+    /// Several directories divide this limit among them, and the two below.
     #[arg(
         long,
         env = "HOLDFAST_CONNECTIONS_MAX",
@@ -362,6 +379,9 @@ pub struct NodeSettings {
     /// For tests: how long a message between nodes may live. Must be the same on every node
     #[arg(long, env = "HOLDFAST_MESSAGE_LIFE_MS", value_name = "MS", hide = true)]
     pub message_life_ms: Option<u64>,
+    /// For tests: how long a disk or its worker may hang. The launcher's other times shrink with it
+    #[arg(long, env = "HOLDFAST_UNSAFE_DISK_TIMEOUT_S", value_name = "SECONDS", hide = true)]
+    pub unsafe_disk_timeout_s: Option<u64>,
 
     /// Format of log lines [default: plain on a terminal, json elsewhere]
     #[arg(long, env = "HOLDFAST_LOG_FORMAT", value_name = "FORMAT", help_heading = "Log")]
@@ -372,7 +392,7 @@ pub struct NodeSettings {
 }
 
 /// What a node does about a lost store.
-#[derive(ValueEnum, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(ValueEnum, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub enum LostDiskAction {
     /// Fill the store from the other nodes, and answer no reads until it is complete
@@ -382,7 +402,7 @@ pub enum LostDiskAction {
 }
 
 /// The format of log lines.
-#[derive(ValueEnum, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(ValueEnum, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// For people
@@ -435,6 +455,8 @@ impl NodeSettings {
             first_access_key: self.first_access_key.or(other.first_access_key),
             first_secret_key: self.first_secret_key.or(other.first_secret_key),
             unsafe_no_sync: self.unsafe_no_sync.or(other.unsafe_no_sync),
+            allow_shared_disk: self.allow_shared_disk.or(other.allow_shared_disk),
+            unsafe_disk_timeout_s: self.unsafe_disk_timeout_s.or(other.unsafe_disk_timeout_s),
             disk_lost: self.disk_lost.or(other.disk_lost),
             master_key_file: self.master_key_file.or(other.master_key_file),
             unsafe_lifecycle_day_s: self.unsafe_lifecycle_day_s.or(other.unsafe_lifecycle_day_s),
@@ -464,10 +486,6 @@ impl NodeSettings {
             cluster_secret_file: None,
             ..self
         }
-    }
-
-    pub fn data_dir(&self) -> PathBuf {
-        self.data.clone().unwrap_or_else(|| PathBuf::from("holdfast-data"))
     }
 }
 

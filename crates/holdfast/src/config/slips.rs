@@ -56,6 +56,11 @@ pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
     if settings.found.or(settings.cluster_of) == Some(2) {
         warnings.push("a cluster of 2 nodes takes no writes while either is down: use 3 or more".to_owned());
     }
+    if settings.unsafe_disk_timeout_s.is_some() {
+        warnings.push(
+            "UNSAFE: a slow disk counts as failed. Remove --unsafe-disk-timeout-s unless this is a test".to_owned(),
+        );
+    }
     warnings
 }
 

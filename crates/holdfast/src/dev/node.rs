@@ -138,7 +138,7 @@ mod tests {
         ] {
             let written = cluster.node(1).config_text(&cluster, &part);
             let settings: crate::config::NodeSettings = toml::from_str(&written).expect("reads back");
-            assert_eq!(settings.data, Some(cluster.node(1).data()));
+            assert_eq!(settings.data, Some(vec![cluster.node(1).data()]));
             let config = crate::config::resolve(settings).expect("valid");
             assert_eq!(config.rest_advertise, "https://127.0.0.1:9011");
             assert!(config.unsafe_no_sync);

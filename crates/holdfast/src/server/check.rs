@@ -13,12 +13,21 @@ use crate::server::preflight::Preflight;
 use crate::server::{client_limits, master_key};
 
 pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
-    std::io::stdout()
-        .write_all(text(config).as_bytes())
-        .map_err(|error| Failure::io("the settings cannot be written", &error))?;
-    let Preflight { mut errors, warnings } = client_runtime()?.block_on(Preflight::run(config));
+    print(&text(config))?;
+    let mut found = client_runtime()?.block_on(Preflight::run(config));
     // The node would start, for the sake of its unencrypted buckets. So this is no part of the preflight.
-    errors.extend(master_key::check(config).err());
+    found.errors.extend(master_key::check(config).err());
+    report(found, json)
+}
+
+pub fn print(text: &str) -> Result<(), Failure> {
+    std::io::stdout()
+        .write_all(text.as_bytes())
+        .map_err(|error| Failure::io("the settings cannot be written", &error))
+}
+
+/// Prints the warnings and errors, and returns the last error.
+pub fn report(Preflight { mut errors, warnings }: Preflight, json: bool) -> Result<(), Failure> {
     for warning in warnings {
         let line = if json {
             escape_control_in_json(&serde_json::json!({ "warning": warning }).to_string()).into_owned()
@@ -32,13 +41,15 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     Err(last.exit(Exit::Usage))
 }
 
-fn text(config: &ServerConfig) -> String {
+/// The settings, one a line.
+pub fn text(config: &ServerConfig) -> String {
     let chosen_at_start = || "chosen at the start, by what the machine allows".to_owned();
     let bytes = |bytes: u64| format!("{bytes} bytes");
     let chosen_here = |bytes: u64| format!("{}: {} here", chosen_at_start(), show_bytes(bytes));
     let (body_bytes, cache_bytes) = client_limits::default_memory_bytes();
-    let mut lines: Vec<(&str, String)> = vec![
-        ("data", config.data.display().to_string()),
+    let directories = config.directories.iter();
+    let mut lines: Vec<(&str, String)> = directories.map(|path| ("data", path.display().to_string())).collect();
+    lines.extend([
         ("name", config.name.clone()),
         ("zone", config.zone.clone()),
         ("host", config.host.clone()),
@@ -95,7 +106,7 @@ fn text(config: &ServerConfig) -> String {
                 .as_ref()
                 .map_or("the cluster's own".to_owned(), |key| key.id.clone()),
         ),
-    ];
+    ]);
     lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
     lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
     if config.tls_auto {
@@ -104,11 +115,15 @@ fn text(config: &ServerConfig) -> String {
         lines.push(("tls_cert", tls.certificate.display().to_string()));
         lines.push(("tls_key", tls.key.display().to_string()));
     }
+    let alone = match config.directories.len() {
+        1 => "one node".to_owned(),
+        count => format!("its {count} disks"),
+    };
     lines.push((
         "when new",
         match &config.bootstrap {
-            BootstrapMode::Alone if config.is_standalone => "founds a cluster of one node".to_owned(),
-            BootstrapMode::Alone => "founds a cluster of one node, if only this machine can reach it".to_owned(),
+            BootstrapMode::Alone if config.is_standalone => format!("founds a cluster of {alone}"),
+            BootstrapMode::Alone => format!("founds a cluster of {alone}, if only this machine can reach it"),
             BootstrapMode::Found { members, .. } => format!("founds a cluster of {members} nodes"),
             BootstrapMode::Join { seeds, .. } => format!("joins the cluster of the founder at {seeds}"),
         },

@@ -3,10 +3,16 @@
 //!
 //! The limits follow from the open files and the memory that this process may have, and are chosen
 //! once, at the start. docs/reference/limits.md says what a client meets at each.
+//!
+//! The workers of a launcher divide the machine's memory and connections equally (rule K5). Open
+//! files are limited for each process, so they are not divided.
+//!
+//! **Weak:** the share of an idle directory stays unused.
 
 use std::fs;
 use std::path::Path;
 
+use holdfast_core::layout::MEMBERS_MAX;
 use tracing::{info, warn};
 
 use crate::byte_size::show_bytes;
@@ -42,6 +48,10 @@ const CACHE_SHARE: u64 = 128;
 const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
 /// A `--cache-memory` below this gets a warning, because the operator has probably omitted the unit.
 const CACHE_BYTES_PLAUSIBLE: u64 = 1 << 20;
+/// A worker's threads, as a multiple of its share of the cores, because load is rarely spread evenly.
+const THREADS_PER_CORE: usize = 2;
+/// With one thread, a worker that hashes a body or writes its journal would answer nobody meanwhile.
+const WORKER_THREADS_MIN: usize = 2;
 /// Assumed where the system does not say how much memory there is.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
 
@@ -114,14 +124,7 @@ fn implausible_cache(cache_bytes: u64, machine: ProcessLimits) -> Option<String>
 /// Chooses the limits and logs them.
 pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     let machine = ProcessLimits::of_this_process(files_max);
-    let bounds = ClientLimits {
-        connections_max: connections(machine, config.connections_max, FILES_PER_MEMBER * MEMBERS_ASSUMED),
-        body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine)),
-        store: StoreLimits {
-            cache_bytes: config.cache_memory_bytes.unwrap_or_else(|| cache_bytes(machine)),
-            table_files_max: table_files(machine) as usize,
-        },
-    };
+    let bounds = share_of(machine, config);
     if let Some(warning) = config
         .cache_memory_bytes
         .and_then(|bytes| implausible_cache(bytes, machine))
@@ -130,7 +133,7 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     }
     if config
         .connections_max
-        .is_some_and(|configured| configured > bounds.connections_max as u64)
+        .is_some_and(|configured| configured / process_count(config) > bounds.connections_max as u64)
     {
         warn!(
             connections_max = bounds.connections_max,
@@ -148,16 +151,51 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     bounds
 }
 
-fn connections(machine: ProcessLimits, configured: Option<u64>, files_of_members: u64) -> usize {
+/// The threads of a worker's runtime. `None` for any other process, which keeps tokio's default.
+pub fn runtime_threads(config: &ServerConfig) -> Option<usize> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Some(worker_threads(cores, config.worker.as_ref()?.count))
+}
+
+fn worker_threads(cores: usize, worker_count: usize) -> usize {
+    (THREADS_PER_CORE * cores)
+        .div_ceil(worker_count)
+        .max(WORKER_THREADS_MIN)
+}
+
+/// How many processes share the machine.
+fn process_count(config: &ServerConfig) -> u64 {
+    config.worker.as_ref().map_or(1, |worker| worker.count as u64)
+}
+
+fn share_of(machine: ProcessLimits, config: &ServerConfig) -> ClientLimits {
+    let count = process_count(config);
+    // Machines of many disks make clusters of many members.
+    let members = if count > 1 { MEMBERS_MAX as u64 } else { MEMBERS_ASSUMED };
+    let connections_max = match config.connections_max {
+        Some(configured) => configured.div_ceil(count),
+        None => (default_connections(machine) / count).max(CONNECTIONS_MIN),
+    };
+    ClientLimits {
+        connections_max: connections(machine, connections_max, FILES_PER_MEMBER * members),
+        body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine)) / count,
+        store: StoreLimits {
+            cache_bytes: config.cache_memory_bytes.unwrap_or_else(|| cache_bytes(machine)) / count,
+            table_files_max: table_files(machine) as usize,
+        },
+    }
+}
+
+fn default_connections(machine: ProcessLimits) -> u64 {
+    (machine.memory_bytes / SHARE / CONNECTION_BYTES).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+}
+
+/// As many of the `wanted` connections as the open files allow.
+fn connections(machine: ProcessLimits, wanted: u64, files_of_members: u64) -> usize {
     // With few files in all, half of them are kept.
     let kept = (FILES_KEPT + table_files(machine) + files_of_members).min(machine.files_max / 2);
     let by_files = machine.files_max.saturating_sub(kept);
-    let by_memory = (machine.memory_bytes / SHARE / CONNECTION_BYTES).max(CONNECTIONS_MIN);
-    let connections = configured
-        .unwrap_or(CONNECTIONS_MAX.min(by_memory))
-        .min(by_files)
-        .max(1);
-    usize::try_from(connections).unwrap_or(usize::MAX)
+    usize::try_from(wanted.min(by_files).max(1)).unwrap_or(usize::MAX)
 }
 
 fn body_bytes(machine: ProcessLimits) -> u64 {
@@ -221,6 +259,7 @@ fn group_limits(root: &Path, groups: &str) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{NodeSettings, resolve};
 
     const GIB: u64 = 1 << 30;
 
@@ -231,17 +270,46 @@ mod tests {
         }
     }
 
+    fn node(connections_max: Option<u64>) -> ServerConfig {
+        let settings = NodeSettings {
+            connections_max,
+            ..NodeSettings::default()
+        };
+        resolve(settings).expect("valid")
+    }
+
+    #[test]
+    fn workers_divide_memory_connections_and_cores_but_not_files() {
+        let share = |lines: &str, memory_bytes| {
+            let settings = toml::from_str(&format!("data = '/d{{1..8}}'\n{lines}")).expect("settings");
+            let worker = resolve(settings).expect("valid").for_disk(3);
+            let limits = share_of(machine(65_536, memory_bytes), &worker);
+            assert_eq!(limits.store.table_files_max, 4_096);
+            (
+                limits.connections_max,
+                limits.body_bytes_max >> 20,
+                limits.store.cache_bytes >> 20,
+            )
+        };
+        assert_eq!(share("", 8 * GIB), (512, 256, 8));
+        assert_eq!(share("", GIB / 2), (64, 16, 1));
+        let chosen = "connections_max = 80\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
+        assert_eq!(share(chosen, 8 * GIB), (10, 128, 256));
+        assert_eq!([1, 2, 32].map(|cores| worker_threads(cores, 12)), [2, 2, 6]);
+    }
+
     #[test]
     fn connections_leave_files_and_memory_to_the_rest() {
-        assert_eq!(connections(machine(65_536, 8 * GIB), None, 768), 4_096);
+        let connections = |machine, configured| share_of(machine, &node(configured)).connections_max;
+        assert_eq!(connections(machine(65_536, 8 * GIB), None), 4_096);
         // A container of half a gigabyte.
-        assert_eq!(connections(machine(65_536, GIB / 2), None, 768), 256);
+        assert_eq!(connections(machine(65_536, GIB / 2), None), 256);
         // The default of most shells.
-        assert_eq!(connections(machine(1_024, 8 * GIB), None, 768), 512);
+        assert_eq!(connections(machine(1_024, 8 * GIB), None), 512);
         // A setting counts as far as there are files.
-        assert_eq!(connections(machine(65_536, GIB / 2), Some(10_000), 768), 10_000);
-        assert_eq!(connections(machine(4_096, 8 * GIB), Some(10_000), 768), 2_048);
-        assert_eq!(connections(machine(65_536, 8 * GIB), Some(0), 768), 1);
+        assert_eq!(connections(machine(65_536, GIB / 2), Some(10_000)), 10_000);
+        assert_eq!(connections(machine(4_096, 8 * GIB), Some(10_000)), 2_048);
+        assert_eq!(connections(machine(65_536, 8 * GIB), Some(0)), 1);
     }
 
     #[test]
@@ -273,7 +341,7 @@ mod tests {
         assert_eq!(table_files(machine(u64::MAX, 0)), 16_384);
         for files_max in [4_096, 8_192, 65_536, 1 << 20] {
             let machine = machine(files_max, 8 * GIB);
-            let taken = connections(machine, Some(u64::MAX), 768) as u64 + table_files(machine);
+            let taken = connections(machine, u64::MAX, 768) as u64 + table_files(machine);
             assert_eq!(files_max - taken, FILES_KEPT + 768, "of {files_max} files");
         }
     }

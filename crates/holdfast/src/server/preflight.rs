@@ -26,7 +26,25 @@ pub struct Preflight {
 }
 
 impl Preflight {
+    /// The whole trial, for a node with one directory.
     pub async fn run(config: &ServerConfig) -> Self {
+        let mut found = Self::of_settings(config);
+        found.note(data_dir::check(&config.data));
+        let is_new = found.try_identity(config);
+        match ports::open(config).await {
+            Err(failure) if data_dir::is_in_use(&config.data) => {
+                found
+                    .warnings
+                    .push(format!("{}; the node of this data directory is running", failure.what));
+            }
+            opened => found.note(opened),
+        }
+        found.try_cluster(config, is_new).await;
+        found
+    }
+
+    /// Tries what depends on no directory and no port.
+    pub fn of_settings(config: &ServerConfig) -> Self {
         let mut found = Self {
             errors: Vec::new(),
             warnings: config.warnings.clone(),
@@ -41,26 +59,26 @@ impl Preflight {
             .map(TlsReloader::load)
             .transpose();
         found.note(certificate.map_err(|error| Failure::usage(error.to_string(), error.advice())));
-        found.note(data_dir::check(&config.data));
+        found
+    }
+
+    /// Tries what a member reads at its start. Returns whether the directory holds no member yet.
+    pub fn try_identity(&mut self, config: &ServerConfig) -> bool {
         let identity = NodeIdentity::load(&config.data);
         let is_new = matches!(identity, Ok(None));
         if let Ok(Some(identity)) = &identity {
-            found.note(Keyring::load(&config.data, identity).map_err(Failure::from));
+            self.note(Keyring::load(&config.data, identity).map_err(Failure::from));
         }
-        found.note(identity.map_err(Failure::from));
-        match ports::open(config).await {
-            Err(failure) if data_dir::is_in_use(&config.data) => {
-                found
-                    .warnings
-                    .push(format!("{}; the node of this data directory is running", failure.what));
-            }
-            opened => found.note(opened),
-        }
+        self.note(identity.map_err(Failure::from));
+        is_new
+    }
+
+    /// Tries how the node finds its cluster.
+    pub async fn try_cluster(&mut self, config: &ServerConfig, is_new: bool) {
         if is_new {
-            found.try_bootstrap(config);
+            self.try_bootstrap(config);
         }
-        found.try_addresses(config, is_new).await;
-        found
+        self.try_addresses(config, is_new).await;
     }
 
     fn note<T>(&mut self, tried: Result<T, Failure>) {

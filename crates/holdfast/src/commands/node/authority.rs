@@ -14,9 +14,9 @@ use crate::terminal::print::Printer;
 /// Use it on the machine of a node: holdfast authority > ca.pem
 #[derive(Args, Debug)]
 pub struct AuthorityArgs {
-    /// Data directory of the node [default: that of its settings]
-    #[arg(long, value_name = "DIR")]
-    pub data: Option<PathBuf>,
+    /// Data directory of the node, or all of them [default: that of its settings]
+    #[arg(long, value_name = "DIR", num_args = 1..)]
+    pub data: Option<Vec<PathBuf>>,
     /// Configuration file of the node
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -24,7 +24,7 @@ pub struct AuthorityArgs {
 
 /// Runs `authority`.
 pub fn run(args: AuthorityArgs, as_json: bool) -> Result<(), Failure> {
-    let pem = LocalNode::find(args.config)?.with_data(args.data).authorities_pem()?;
+    let pem = LocalNode::find(args.config, args.data)?.authorities_pem()?;
     let mut out = Printer::new(as_json);
     out.lines(pem.trim_end().to_owned(), || json!({ "certificate": pem }))?;
     out.finish()

@@ -3,6 +3,7 @@
 //! The names are those of the env file of `dev`. The keys come from the node's data directory, so
 //! only users who can read it get them.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -21,9 +22,9 @@ use crate::terminal::print::Printer;
 /// Use it on the machine of a node: eval "$(holdfast env)"
 #[derive(Args, Debug)]
 pub struct EnvArgs {
-    /// Data directory of the node [default: that of its settings]
-    #[arg(long, value_name = "DIR")]
-    pub data: Option<PathBuf>,
+    /// Data directory of the node, or all of them [default: that of its settings]
+    #[arg(long, value_name = "DIR", num_args = 1..)]
+    pub data: Option<Vec<PathBuf>>,
     /// Configuration file of the node
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -31,7 +32,7 @@ pub struct EnvArgs {
 
 /// Runs `env`.
 pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
-    let local_node = LocalNode::find(args.config)?.with_data(args.data);
+    let local_node = LocalNode::find(args.config, args.data)?;
     let (id, secret) = local_node.root_key()?;
     let token = local_node.admin_token()?;
     let root_key = Credentials {
@@ -39,13 +40,20 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
         ..Credentials::new(&id, &secret)
     };
     let cluster = RestClient::unverified(local_node.rest()?, root_key)?.cluster().await?;
-    let endpoints = |of: fn(&MemberJson) -> &str| {
-        let known = cluster.members.iter().map(of).filter(|endpoint| !endpoint.is_empty());
-        known.collect::<Vec<_>>().join(",")
+    let endpoints = |first: Option<&str>, of: fn(&MemberJson) -> &str| {
+        let all = first.into_iter().chain(cluster.members.iter().map(of));
+        let known = all.filter(|endpoint| !endpoint.is_empty());
+        // The disks of a machine share its S3 endpoint.
+        let mut seen = BTreeSet::new();
+        let distinct: Vec<_> = known.filter(|endpoint| seen.insert(*endpoint)).collect();
+        distinct.join(",")
     };
+    // The members name their own REST ports, of which any may be dead or closed in a firewall.
+    let shared_rest = local_node.rest()?.origin().ascii_serialization();
+    let shared_rest = Some(shared_rest.as_str()).filter(|_| cluster.members_are_disks);
     let mut lines = vec![
-        ("HOLDFAST_S3_ENDPOINTS", endpoints(|member| &member.s3)),
-        ("HOLDFAST_REST_ENDPOINTS", endpoints(|member| &member.rest)),
+        ("HOLDFAST_S3_ENDPOINTS", endpoints(None, |member| &member.s3)),
+        ("HOLDFAST_REST_ENDPOINTS", endpoints(shared_rest, |member| &member.rest)),
         ("HOLDFAST_ADMIN_TOKEN", token),
         ("AWS_ACCESS_KEY_ID", id),
         ("AWS_SECRET_ACCESS_KEY", secret),

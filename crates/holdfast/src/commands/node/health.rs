@@ -39,7 +39,7 @@ pub struct HealthArgs {
 pub async fn run(args: HealthArgs, json: bool) -> Result<(), Failure> {
     let endpoint = match &args.rest_endpoint {
         Some(endpoint) => parse_endpoint(endpoint)?,
-        None => LocalNode::find(args.config)?.rest()?,
+        None => LocalNode::find(args.config, None)?.rest()?,
     };
     let what = if args.live { "live" } else { "ready" };
     check(&endpoint, what).await?;

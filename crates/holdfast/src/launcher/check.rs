@@ -1,0 +1,97 @@
+//! `holdfast server --check` for several directories: says what would become of each, and tries all
+//! ports.
+//!
+//! A refused directory is an error only if it would end the start. Otherwise a script that checks
+//! before each start would let one dead disk keep the whole machine down.
+
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+
+use holdfast_node::escape::escape_control;
+
+use crate::config::{ServerConfig, probe};
+use crate::failure::Failure;
+use crate::launcher::directories::{Content, Directory, Verdict, check_start, inspect, judge};
+use crate::runtime::client_runtime;
+use crate::server::ports::open_failed;
+use crate::server::preflight::Preflight;
+use crate::server::{check, data_dir, master_key};
+
+pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
+    check::print(&check::text(config))?;
+    let answers = probe::each_within(&config.directories, probe::TIMEOUT, |path| {
+        (inspect(path), data_dir::is_in_use(path))
+    });
+    let directories = config.directories.iter().zip(&answers).map(|(path, answer)| Directory {
+        path,
+        inspection: answer.as_ref().map(|(inspection, _)| inspection),
+        is_running: answer.as_ref().is_some_and(|(_, is_in_use)| *is_in_use),
+    });
+    let directories: Vec<_> = directories.collect();
+    let verdicts = judge(&directories, config.allow_shared_disk);
+    let would_start = check_start(&directories, &verdicts).is_ok();
+
+    let mut found = Preflight::of_settings(config);
+    let mut closed_ports = Vec::from_iter(try_tcp("S3", "--s3-bind", config.s3_bind));
+    closed_ports.extend(try_tcp("REST", "--rest-bind", config.rest_bind));
+    for (index, (directory, verdict)) in directories.iter().zip(&verdicts).enumerate() {
+        let worker = config.for_disk(index);
+        check::print(&disk_line(&worker, directory, verdict))?;
+        closed_ports.extend(try_own_ports(&worker));
+        match verdict {
+            Verdict::Idle(refusal) if would_start => {
+                let Failure { what, advice, .. } = refusal.failure(directory.path);
+                found.warnings.push(format!("{what}: {advice}"));
+            }
+            Verdict::Idle(refusal) => found.errors.push(refusal.failure(directory.path)),
+            Verdict::Member => {
+                found.try_identity(&worker);
+                found.errors.extend(master_key::check(&worker).err());
+            }
+            Verdict::New => {}
+        }
+    }
+    // All members fail alike without the master key.
+    found.errors.dedup();
+    if !directories.iter().any(|directory| directory.is_running) {
+        found.errors.extend(closed_ports);
+    } else if let Some(first) = closed_ports.first() {
+        let warning = format!("{}; the server of these directories is running", first.what);
+        found.warnings.push(warning);
+    }
+    client_runtime()?.block_on(found.try_cluster(config, !verdicts.contains(&Verdict::Member)));
+    check::report(found, json)
+}
+
+fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &Verdict) -> String {
+    let state = match (verdict, directory.inspection.map(|found| &found.content)) {
+        (Verdict::Idle(refusal), _) => format!("refused: {}", refusal.error),
+        (_, Some(Content::Member { cluster, .. })) => format!("a member of cluster {cluster}"),
+        (_, Some(Content::Founding)) => "founding or joining".to_owned(),
+        (_, Some(Content::Missing)) => "will be created".to_owned(),
+        _ => "empty".to_owned(),
+    };
+    let line = format!(
+        "{} in {}, node {}, REST {}: {state}",
+        worker.name,
+        directory.path.display(),
+        worker.node_advertise,
+        worker.member_rest_advertise()
+    );
+    format!("{:16} {}\n", "disk", escape_control(&line))
+}
+
+fn try_own_ports(config: &ServerConfig) -> impl Iterator<Item = Failure> + use<> {
+    const FLAG: &str = "--node-bind";
+    let udp = UdpSocket::bind(config.node_bind).err();
+    let failures = [
+        try_tcp("node", FLAG, config.node_bind),
+        udp.map(|error| open_failed("UDP node", FLAG, config.node_bind, &error)),
+        (config.worker.as_ref()).and_then(|worker| try_tcp("disk's REST", FLAG, worker.rest_bind)),
+    ];
+    failures.into_iter().flatten()
+}
+
+fn try_tcp(port: &str, flag: &str, address: SocketAddr) -> Option<Failure> {
+    let error = TcpListener::bind(address).err()?;
+    Some(open_failed(port, flag, address, &error))
+}

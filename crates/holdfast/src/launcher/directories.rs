@@ -1,0 +1,465 @@
+//! Decides which directories get a worker (rule K1): [`inspect`] reads one, and [`judge`] compares
+//! all of them.
+//!
+//! **Invariants:** an inspection writes nothing. A running worker is never refused, and a bad
+//! directory takes no good one along. Only a new directory must have a disk of its own, so that a
+//! node on the root file system can add disks.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use holdfast_api::http::IdleCause;
+use holdfast_node::identity::{NodeIdentity, is_removed};
+use rustix::fs::{Access, access};
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::launcher::file_system::FileSystem;
+use crate::server::data_dir;
+
+const REPLACE_DISK: &str = "check the kernel's log; if the disk is broken, mount an empty one there";
+
+/// What a directory holds.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Content {
+    /// Its worker would create it.
+    Missing,
+    Empty,
+    /// A founding or joining that is not complete.
+    Founding,
+    Member {
+        cluster: String,
+        node: u64,
+        is_removed: bool,
+    },
+    /// It cannot be read, or holds files that no worker may touch.
+    Unusable(Refusal),
+}
+
+/// Why a directory gets no worker.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    pub cause: IdleCause,
+    /// Without the directory's own path.
+    pub error: String,
+    pub advice: String,
+}
+
+impl Refusal {
+    fn new(cause: IdleCause, error: impl Into<String>, advice: &str) -> Self {
+        Self {
+            cause,
+            error: error.into(),
+            advice: advice.to_owned(),
+        }
+    }
+
+    fn of_io(error: &std::io::Error) -> Self {
+        let (cause, advice) = match error.kind() {
+            ErrorKind::PermissionDenied => (IdleCause::Refused, "give it to the user that runs Holdfast (chown)"),
+            ErrorKind::NotADirectory => (IdleCause::Refused, "correct --data"),
+            ErrorKind::ReadOnlyFilesystem => (
+                IdleCause::Failed,
+                "check the kernel's log, and mount the disk writable; under systemd, list it in ReadWritePaths",
+            ),
+            _ => (IdleCause::Failed, REPLACE_DISK),
+        };
+        Self::new(cause, error.to_string(), advice)
+    }
+
+    pub fn failure(&self, path: &Path) -> Failure {
+        let what = format!("{} cannot be used: {}", path.display(), self.error);
+        Failure::new(what, &self.advice)
+    }
+}
+
+/// One reading of a directory. For a missing one, it describes the nearest parent that exists.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Inspection {
+    pub content: Content,
+    /// `None` only if the directory is unreadable.
+    pub file_system: Option<FileSystem>,
+    absolute_path: PathBuf,
+    /// The path without links.
+    real_path: PathBuf,
+    unwritable: Option<Refusal>,
+}
+
+/// Reads a directory. On a dead disk it may never return.
+pub fn inspect(path: &Path) -> Inspection {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    try_inspect(&absolute).unwrap_or_else(|error| Inspection {
+        content: Content::Unusable(Refusal::of_io(&error)),
+        file_system: None,
+        real_path: absolute.clone(),
+        absolute_path: absolute,
+        unwritable: None,
+    })
+}
+
+fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
+    let mut existing = path;
+    while !existing.try_exists()? {
+        existing = existing.parent().ok_or(ErrorKind::NotFound)?;
+    }
+    let missing = path.strip_prefix(existing).unwrap_or(Path::new(""));
+    let writable = access(existing, Access::WRITE_OK | Access::EXEC_OK);
+    Ok(Inspection {
+        content: if existing == path {
+            read_content(path)?
+        } else {
+            Content::Missing
+        },
+        file_system: Some(FileSystem::of(existing)?),
+        absolute_path: path.to_owned(),
+        real_path: existing.canonicalize()?.join(missing),
+        unwritable: writable.err().map(|error| Refusal::of_io(&error.into())),
+    })
+}
+
+fn read_content(path: &Path) -> std::io::Result<Content> {
+    let refuse = |cause, error: String, advice| Content::Unusable(Refusal::new(cause, error, advice));
+    let (mut is_founding, mut has_store) = (false, false);
+    for entry in std::fs::read_dir(path)? {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        if !data_dir::is_known_name(&name) {
+            let error = format!("it holds a file that is not Holdfast's: {name}");
+            let advice = "move that file away, or name a new directory on that disk";
+            return Ok(refuse(IdleCause::Refused, error, advice));
+        }
+        is_founding |= name.starts_with("identity.");
+        has_store |= name == "store";
+    }
+    Ok(match NodeIdentity::load(path) {
+        Ok(Some(identity)) => Content::Member {
+            cluster: identity.cluster.to_string(),
+            node: identity.node.0,
+            is_removed: is_removed(path),
+        },
+        Ok(None) if has_store => refuse(
+            IdleCause::Refused,
+            "it holds a store, but no identity".to_owned(),
+            "restore its directory `identity` from a backup, or mount an empty disk there",
+        ),
+        Ok(None) if is_founding => Content::Founding,
+        Ok(None) => Content::Empty,
+        Err(error) => refuse(IdleCause::Failed, error.to_string(), error.advice()),
+    })
+}
+
+/// What is known of one directory of `--data`.
+#[derive(Debug, Clone, Copy)]
+pub struct Directory<'a> {
+    pub path: &'a Path,
+    /// `None`: the inspection has not returned.
+    pub inspection: Option<&'a Inspection>,
+    pub is_running: bool,
+}
+
+impl<'a> Directory<'a> {
+    /// The cluster and the id of a member that has not been removed.
+    fn member(&self) -> Option<(&'a str, u64)> {
+        match &self.inspection?.content {
+            Content::Member {
+                cluster,
+                node,
+                is_removed: false,
+            } => Some((cluster, *node)),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// Its worker may start, as the member that it is.
+    Member,
+    /// Its worker may start, and must found or join first.
+    New,
+    Idle(Refusal),
+}
+
+fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> Verdict {
+    Verdict::Idle(Refusal::new(cause, error, advice))
+}
+
+/// The verdict on each directory, in the same order.
+pub fn judge(directories: &[Directory], allow_shared_disk: bool) -> Vec<Verdict> {
+    let cluster = own_cluster(directories);
+    let mut verdicts: Vec<Option<Verdict>> = (0..directories.len())
+        .map(|index| judge_content(directories, index, cluster))
+        .collect();
+    // Empty directories come last, because every other worker has the older claim to its disk.
+    for (index, directory) in directories.iter().enumerate() {
+        let (None, Some(own)) = (&verdicts[index], directory.inspection) else {
+            continue;
+        };
+        let has_worker = |other: usize| matches!(verdicts[other], Some(Verdict::Member | Verdict::New));
+        let others = (0..directories.len()).filter(|other| *other != index);
+        let others: Vec<_> = others
+            .filter_map(|other| Some((directories[other].inspection?, has_worker(other))))
+            .collect();
+        verdicts[index] = Some(judge_empty(own, &others, allow_shared_disk));
+    }
+    verdicts.into_iter().flatten().collect()
+}
+
+/// The cluster of the running workers, or else that of the most directories. `None` for a tie.
+fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
+    let mut claims: BTreeMap<&str, (bool, usize)> = BTreeMap::new();
+    for directory in directories {
+        if let Some((cluster, _)) = directory.member() {
+            let (is_running, count) = claims.entry(cluster).or_default();
+            *is_running |= directory.is_running;
+            *count += 1;
+        }
+    }
+    let strongest = claims.values().max()?;
+    let mut leaders = claims.iter().filter(|(_, claim)| *claim == strongest);
+    let (cluster, _) = leaders.next()?;
+    leaders.next().is_none().then_some(*cluster)
+}
+
+/// `None` for a missing or empty directory without a worker, whose verdict depends on its disk.
+fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&str>) -> Option<Verdict> {
+    let directory = directories[index];
+    if directory.is_running {
+        return Some(directory.member().map_or(Verdict::New, |_| Verdict::Member));
+    }
+    let Some(inspection) = directory.inspection else {
+        return Some(idle(IdleCause::Hung, "it does not answer", REPLACE_DISK));
+    };
+    Some(match &inspection.content {
+        Content::Missing | Content::Empty => return None,
+        Content::Unusable(refusal) => Verdict::Idle(refusal.clone()),
+        Content::Founding => inspection.if_writable(Verdict::New),
+        Content::Member { is_removed: true, .. } => idle(
+            IdleCause::Removed,
+            "it holds a member that was removed from its cluster",
+            "erase the disk, or mount an empty one there",
+        ),
+        Content::Member { cluster, .. } if own_cluster != Some(cluster) => idle(
+            IdleCause::Refused,
+            format!("it belongs to cluster {cluster}, and other directories belong to another cluster"),
+            "unmount the disks that came from elsewhere, or erase them",
+        ),
+        Content::Member { .. } => {
+            let mut others = directories.iter().enumerate().filter(|(other, _)| *other != index);
+            match others.find(|(_, other)| other.member() == directory.member()) {
+                // Neither starts, because we cannot tell which is the old copy.
+                Some((_, twin)) => idle(
+                    IdleCause::Refused,
+                    format!("it holds the same member as {}", twin.path.display()),
+                    "unmount the copy, or the second mount of the same disk",
+                ),
+                None => inspection.if_writable(Verdict::Member),
+            }
+        }
+    })
+}
+
+/// `others` says for each other directory whether it has or gets a worker.
+fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_disk: bool) -> Verdict {
+    let mut workers = others
+        .iter()
+        .filter(|(_, has_worker)| *has_worker)
+        .map(|(other, _)| *other);
+    let overlaps = |other: &Path| own.real_path.starts_with(other) || other.starts_with(&own.real_path);
+    if let Some(other) = workers.clone().find(|other| overlaps(&other.real_path)) {
+        let error = format!("a link makes it overlap with {}", other.absolute_path.display());
+        return idle(IdleCause::Refused, error, "correct --data, or the link");
+    }
+    let Some(disk) = own.file_system.as_ref().filter(|_| !allow_shared_disk) else {
+        return own.if_writable(Verdict::New);
+    };
+    let is_on_disk = |other: &&Inspection| other.file_system.as_ref().is_some_and(|its| its.device == disk.device);
+    let is_below_mount = |(other, _): &(&Inspection, bool)| other.absolute_path.starts_with(&disk.mount_point);
+    let place = if disk.is_system {
+        "the root file system".to_owned()
+    } else if let Some(other) = workers.find(is_on_disk) {
+        format!("the same file system as {}", other.absolute_path.display())
+    } else if others.iter().any(is_below_mount) {
+        // A container that is given all of /mnt sees the host's root file system there.
+        let parent = disk.mount_point.display();
+        format!("the file system of {parent}, which is also the parent of other directories")
+    } else {
+        return own.if_writable(Verdict::New);
+    };
+    let error = match own.content {
+        Content::Missing => format!("it does not exist, and would lie on {place}"),
+        _ => format!("it is empty, and lies on {place}"),
+    };
+    let advice = "mount a disk there; or, if it is meant to share a disk, add --allow-shared-disk";
+    idle(IdleCause::NotMounted, error, advice)
+}
+
+impl Inspection {
+    fn if_writable(&self, verdict: Verdict) -> Verdict {
+        self.unwritable.clone().map_or(verdict, Verdict::Idle)
+    }
+}
+
+/// Fails if no directory is a usable member and one is refused. A cluster would otherwise be
+/// founded without a disk that the operator meant, or beside the one that a dead disk holds.
+pub fn check_start(directories: &[Directory], verdicts: &[Verdict]) -> Result<(), Failure> {
+    let judged = directories.iter().zip(verdicts);
+    let mut failures = judged.filter_map(|(directory, verdict)| match verdict {
+        Verdict::Idle(refusal) => Some(refusal.failure(directory.path)),
+        Verdict::Member | Verdict::New => None,
+    });
+    let Some(first) = failures.next().filter(|_| !verdicts.contains(&Verdict::Member)) else {
+        return Ok(());
+    };
+    let others = match failures.count() {
+        0 => String::new(),
+        count => format!(", and `holdfast server --check` lists {count} more that cannot be used"),
+    };
+    let what = format!("{}. A first start needs every directory{others}", first.what);
+    Err(Failure::new(what, first.advice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOT: u8 = 0;
+
+    fn on(device: u8, content: Content) -> Option<Inspection> {
+        Some(Inspection {
+            content,
+            file_system: Some(FileSystem {
+                device: device.to_string(),
+                is_system: device == ROOT,
+                mount_point: format!("/disk{device}").into(),
+            }),
+            absolute_path: PathBuf::new(),
+            real_path: PathBuf::new(),
+            unwritable: None,
+        })
+    }
+
+    fn changed(mut found: Option<Inspection>, change: fn(&mut Inspection)) -> Option<Inspection> {
+        found.iter_mut().for_each(change);
+        found
+    }
+
+    fn member(cluster: &str, node: u64) -> Content {
+        Content::Member {
+            cluster: cluster.to_owned(),
+            node,
+            is_removed: node == 0,
+        }
+    }
+
+    /// Judges `/mnt/d0`, `/mnt/d1` and so on. Each verdict must contain its `expected` text. Returns
+    /// whether a launcher would start.
+    #[track_caller]
+    fn judged(found: &[Option<Inspection>], running: &[usize], allow_shared_disk: bool, expected: &[&str]) -> bool {
+        let mut found = found.to_vec();
+        let paths: Vec<PathBuf> = (0..found.len()).map(|index| format!("/mnt/d{index}").into()).collect();
+        for (own, path) in found.iter_mut().zip(&paths) {
+            let Some(own) = own else { continue };
+            own.absolute_path.clone_from(path);
+            if own.real_path == Path::new("") {
+                own.real_path.clone_from(path);
+            }
+        }
+        let directory = |index: usize| Directory {
+            path: &paths[index],
+            inspection: found[index].as_ref(),
+            is_running: running.contains(&index),
+        };
+        let directories: Vec<_> = (0..found.len()).map(directory).collect();
+        let verdicts = judge(&directories, allow_shared_disk);
+        assert_eq!(verdicts.len(), expected.len());
+        for (verdict, expected) in verdicts.iter().zip(expected) {
+            assert!(format!("{verdict:?}").contains(expected), "{verdict:?}: not {expected}");
+        }
+        check_start(&directories, &verdicts).is_ok()
+    }
+
+    #[test]
+    fn a_first_start_needs_a_disk_for_each_directory() {
+        let own_disks = [on(1, Content::Empty), on(2, Content::Missing), on(3, Content::Founding)];
+        assert!(judged(&own_disks, &[], false, &["New"; 3]));
+        let shared = [on(ROOT, Content::Missing), on(1, Content::Empty), on(1, Content::Empty)];
+        assert!(!judged(&shared, &[], false, &["root file", "New", "as /mnt/d1"]));
+        assert!(judged(&shared, &[], true, &["New"; 3]));
+        assert!(!judged(&[on(1, Content::Empty), None], &[], true, &["New", "Hung"]));
+    }
+
+    #[test]
+    fn the_file_system_of_the_mount_points_is_no_disk() {
+        let unmounted = changed(on(2, Content::Empty), |found| {
+            found.file_system.as_mut().expect("known").mount_point = "/mnt".into();
+        });
+        let found = [on(1, member("a", 1)), unmounted];
+        assert!(judged(&found, &[], false, &["Member", "file system of /mnt,"]));
+    }
+
+    #[test]
+    fn a_member_starts_wherever_it_lies_and_whatever_the_others_are() {
+        let found = [
+            on(1, Content::Empty),
+            on(1, member("a", 4)),
+            on(ROOT, member("a", 1)),
+            None,
+            on(
+                3,
+                Content::Unusable(Refusal::of_io(&ErrorKind::PermissionDenied.into())),
+            ),
+            changed(on(4, member("a", 2)), |found| {
+                found.unwritable = Some(Refusal::of_io(&ErrorKind::ReadOnlyFilesystem.into()));
+            }),
+            on(5, member("a", 0)),
+        ];
+        let expected = [
+            "NotMounted",
+            "Member",
+            "Member",
+            "Hung",
+            "chown",
+            "read-only",
+            "Removed",
+        ];
+        assert!(judged(&found, &[], false, &expected));
+    }
+
+    #[test]
+    fn the_running_cluster_wins_then_the_larger_one_and_a_tie_starts_nothing() {
+        let found = [on(1, member("a", 1)), on(2, member("b", 1)), on(3, member("b", 2))];
+        assert!(judged(&found, &[], true, &["cluster a", "Member", "Member"]));
+        assert!(judged(&found, &[0], true, &["Member", "cluster b", "cluster b"]));
+        assert!(!judged(&found[..2], &[], true, &["cluster a", "cluster b"]));
+    }
+
+    #[test]
+    fn one_member_or_directory_never_gets_two_workers() {
+        let found = [on(1, member("a", 1)), on(2, member("a", 1)), on(3, member("a", 2))];
+        assert!(judged(&found, &[], true, &["as /mnt/d1", "as /mnt/d0", "Member"]));
+        assert!(judged(&found, &[1], true, &["as /mnt/d1", "Member", "Member"]));
+        let link = changed(on(1, Content::Empty), |found| found.real_path = "/mnt/d0".into());
+        assert!(!judged(&[on(1, Content::Empty), link], &[], true, &["New", "a link"]));
+    }
+
+    #[test]
+    fn an_inspection_tells_contents_apart_and_writes_nothing() {
+        let path = std::env::temp_dir().join(format!("holdfast-inspect-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&path);
+        assert_eq!(inspect(&path).content, Content::Missing);
+        assert!(!path.exists());
+        let with = |name: &str| {
+            std::fs::create_dir_all(path.join(name)).expect("makes");
+            inspect(&path).content
+        };
+        assert_eq!(with("lost+found"), Content::Empty);
+        assert_eq!(with("identity.joining"), Content::Founding);
+        for (name, error) in [("store", "no identity"), ("identity", "missing"), ("photos", "photos")] {
+            assert!(matches!(with(name), Content::Unusable(why) if why.error.contains(error)));
+        }
+        std::fs::remove_dir_all(&path).expect("cleans up");
+        assert!(matches!(inspect(Path::new("/dev/null")).content, Content::Unusable(_)));
+    }
+}
