@@ -47,7 +47,7 @@ use crate::failure::Failure;
 use crate::gateway::GatewayArgs;
 use crate::repl::ReplArgs;
 use crate::runtime::client_runtime;
-use crate::{dev, gateway, repl, server};
+use crate::{dev, gateway, launcher, repl};
 
 const EXAMPLES: &str = "\
 Try it on this machine:
@@ -86,6 +86,12 @@ pub enum CliCommand {
     /// comes from its flag, else from its variable, else from the configuration file. The key in
     /// that file is the flag without dashes in front, and with _ for -.
     Server(Box<ServerArgs>),
+    /// Serve one directory for `holdfast server`, which alone can start this
+    #[command(hide = true)]
+    Worker {
+        /// The directory
+        path: std::path::PathBuf,
+    },
     Gateway(Box<GatewayArgs>),
     /// Start a cluster on this machine, to try Holdfast or to test with it
     ///
@@ -165,7 +171,8 @@ pub enum CliCommand {
 pub fn run(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
-        CliCommand::Server(args) => server::run(*args, json, variable_warnings()),
+        CliCommand::Server(args) => launcher::run(*args, json, variable_warnings()),
+        CliCommand::Worker { path } => launcher::worker::run(path),
         CliCommand::Gateway(args) => gateway::run(*args, variable_warnings()),
         CliCommand::Dev(args) => dev::run(args, json),
         CliCommand::Shell(args) => repl::run(*args, json),
@@ -220,6 +227,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Authority(args) => authority::run(args, json),
         CliCommand::Env(args) => env::run(args, json).await,
         CliCommand::Server(_)
+        | CliCommand::Worker { .. }
         | CliCommand::Gateway(_)
         | CliCommand::Dev(_)
         | CliCommand::Shell(_)

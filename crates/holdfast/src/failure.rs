@@ -8,25 +8,31 @@ use std::io::Write;
 
 use holdfast_client::ErrorKind;
 use holdfast_node::escape::{escape_control, escape_control_in_json};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use holdfast_client::Changes;
 
 /// Why a command failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// What happened.
     pub what: String,
     /// What to do next.
     pub advice: String,
-    /// Whether anything changed.
+    /// Whether anything changed. A worker does not tell that to its launcher.
+    #[serde(skip, default = "no_changes")]
     pub changes: Changes,
     /// The exit code of the process.
     pub exit: Exit,
 }
 
+const fn no_changes() -> Changes {
+    Changes::None
+}
+
 /// Exit codes, by what a script may want to tell apart.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exit {
     Failed = 1,
     /// The command line, the environment or a configuration file is wrong. clap uses the same code.

@@ -22,6 +22,9 @@ mod dev;
 mod gateway;
 mod server;
 
+// Layer: running a node for each disk.
+mod launcher;
+
 // Layer: using a running cluster.
 mod commands;
 mod repl;

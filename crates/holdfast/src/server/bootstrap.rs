@@ -12,6 +12,7 @@ use crate::config::{BootstrapMode, ServerConfig, is_loopback};
 use crate::failure::{Exit, Failure};
 use crate::secret_file::write_secret;
 use crate::server::data_dir::DataDir;
+use crate::server::worker::{Progress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
 
 /// 1,024 partitions: balanced to a percent with ten nodes, and few enough to be listed in any
@@ -24,6 +25,7 @@ pub async fn bootstrap(
     config: &ServerConfig,
     data_dir: &DataDir,
     listener: NodeListener,
+    worker: Option<&Worker>,
 ) -> Result<NodeIdentity, Failure> {
     let description = describe(config, data_dir);
     let data = data_dir.path().to_owned();
@@ -38,7 +40,7 @@ pub async fn bootstrap(
         BootstrapMode::Alone => {
             check_intended(config)?;
             let root = secrets::root_key(config)?;
-            let founding = found_alone(&data, description, encode_cluster(root)).map_err(founding_failure)?;
+            let founding = found_alone(&data, description, encode_cluster(config, root)).map_err(founding_failure)?;
             warn!(
                 cluster = %founding.identity.cluster, data = %std::path::absolute(&data).unwrap_or(data).display(),
                 "the data directory was empty, so this node founded a new, empty cluster of one node. If you expected data \
@@ -67,10 +69,15 @@ pub async fn bootstrap(
             if let Some(path) = token_file {
                 write_secret(path, &token)?;
             }
-            admission::log_how_to_join(config, data_dir, *members);
+            if let Some(worker) = worker {
+                worker.report(Progress::Founding(founder.token()));
+            }
+            if worker.is_none() || *members as usize > config.directories.len() {
+                admission::log_how_to_join(config, data_dir, *members);
+            }
             let root = secrets::root_key(config)?;
             let founding = founder
-                .run(listener, encode_cluster(root))
+                .run(listener, encode_cluster(config, root))
                 .await
                 .map_err(founding_failure)?;
             data_dir.remove(JOIN_TOKEN_FILE)?;
@@ -106,7 +113,8 @@ pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
 
 /// Logs settings that no longer have an effect, because founding the cluster settled them.
 pub fn warn_of_settled_differences(identity: &NodeIdentity, config: &ServerConfig) {
-    if identity.name != config.name {
+    // The name of a worker depends on the order of the directories, and is no setting.
+    if identity.name != config.name && config.worker.is_none() {
         warn!(
             member = identity.name,
             configured = config.name,
@@ -134,7 +142,7 @@ pub fn moved_addresses(identity: &NodeIdentity, config: &ServerConfig) -> Option
         node: identity.node,
         peer: config.node_advertise.clone(),
         s3: config.s3_advertise.clone(),
-        rest: config.rest_advertise.clone(),
+        rest: config.member_rest_advertise().to_owned(),
     })
 }
 
@@ -143,15 +151,26 @@ fn describe(config: &ServerConfig, data_dir: &DataDir) -> NodeDescription {
         name: config.name.clone(),
         node_address: config.node_advertise.clone(),
         s3_address: config.s3_advertise.clone(),
-        rest_address: config.rest_advertise.clone(),
+        rest_address: config.member_rest_advertise().to_owned(),
         zone: config.zone.clone(),
         host: config.host.clone(),
         capacity_bytes: config.capacity_bytes.unwrap_or_else(|| data_dir.disk_bytes()),
     }
 }
 
-fn encode_cluster(root: RootKey) -> impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError> {
-    move |nodes| Ok(ClusterSpec::found(nodes, PARTITION_BITS, root)?.encode())
+fn encode_cluster(
+    config: &ServerConfig,
+    root: RootKey,
+) -> impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError> {
+    move |nodes| {
+        let cluster = ClusterSpec::found(nodes, PARTITION_BITS, root)?;
+        Ok(if config.worker.is_some() {
+            cluster.of_disks()
+        } else {
+            cluster
+        }
+        .encode())
+    }
 }
 
 pub fn founding_failure(error: FoundingError) -> Failure {

@@ -15,7 +15,7 @@
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
@@ -49,7 +49,7 @@ const SET_ASIDE_PREFIX: &str = "store.";
 pub struct DataDir {
     path: PathBuf,
     /// Locked as long as the file is open.
-    _lock: File,
+    lock: File,
 }
 
 impl DataDir {
@@ -77,12 +77,23 @@ impl DataDir {
         }
         Ok(Self {
             path: path.to_owned(),
-            _lock: file,
+            lock: file,
         })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the path still leads to this directory. After `umount -l` open files go on working, but
+    /// new ones would land on another disk.
+    pub fn is_at_its_path(&self) -> std::io::Result<bool> {
+        let held = self.lock.metadata()?;
+        match std::fs::metadata(self.path.join("lock")) {
+            Ok(found) => Ok((found.dev(), found.ino()) == (held.dev(), held.ino())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Size of the file system.
@@ -171,9 +182,7 @@ fn check_content(path: &Path) -> Result<(), Failure> {
     for entry in entries.flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        let is_ours =
-            KNOWN_NAMES.contains(&name.as_ref()) || name.starts_with("identity.") || name.starts_with(SET_ASIDE_PREFIX);
-        if !is_ours {
+        if !is_known_name(&name) {
             return Err(Failure::new(
                 format!("{} holds a file that is not Holdfast's: {name}", path.display()),
                 "choose an empty or new directory with --data, or move that file away",
@@ -181,6 +190,11 @@ fn check_content(path: &Path) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Whether a data directory may hold an entry with this name.
+pub fn is_known_name(name: &str) -> bool {
+    KNOWN_NAMES.contains(&name) || name.starts_with("identity.") || name.starts_with(SET_ASIDE_PREFIX)
 }
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {

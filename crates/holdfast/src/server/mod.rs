@@ -9,29 +9,31 @@
 mod admission;
 mod auto_tls;
 mod bootstrap;
-mod check;
+pub mod check;
 pub mod client_limits;
-mod data_dir;
+pub mod data_dir;
 mod first_entries;
-mod logging;
-mod machine;
-mod master_key;
-mod membership;
-mod ports;
-mod preflight;
+pub mod layout_duties;
+pub mod logging;
+pub mod machine;
+pub mod master_key;
+pub mod membership;
+pub mod ports;
+pub mod preflight;
 mod reexec;
 mod secrets;
 pub mod service;
 pub mod signals;
-mod supervisor;
-mod warnings;
-mod welcome;
+pub mod supervisor;
+pub mod warnings;
+pub mod welcome;
+pub mod worker;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
-use holdfast_api::http::ApiConfig;
+use holdfast_api::http::{ApiConfig, HostDisks, IdleCause};
 use holdfast_core::node::EndCause;
 use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
@@ -43,12 +45,13 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use crate::allocator;
-use crate::config::{LostDiskAction, ServerArgs, ServerConfig, load};
+use crate::config::{LostDiskAction, ServerConfig};
 use crate::failure::{Changes, Exit, Failure};
 use client_limits::ClientLimits;
 use data_dir::DataDir;
 use service::RunningFrontends;
 use signals::{SignalRequest, Signals};
+use worker::{Progress, Worker};
 
 /// The file with the join token, in the data directory of a founder.
 pub const JOIN_TOKEN_FILE: &str = "join-token";
@@ -60,24 +63,53 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(30);
 /// How long the ports stay closed for the first buckets and key, which clients expect at once.
 const FIRST_ENTRIES_WITHIN: Duration = Duration::from_secs(5);
 
-/// Runs `server`.
-pub fn run(args: ServerArgs, json: bool, variable_warnings: Vec<String>) -> Result<(), Failure> {
-    let check = args.check;
-    let config = load(args, variable_warnings)?;
-    if check {
-        return check::run(&config, json);
-    }
-    service::run(config, async |config, limits| match run_node(config, limits).await? {
-        AfterStop::Exit => Ok(()),
-        AfterStop::Restart => Err(reexec::restart()),
+/// Runs the node of one directory, without a launcher.
+pub fn run(config: ServerConfig) -> Result<(), Failure> {
+    service::run(config, async |config, limits| {
+        let mut signals = Signals::listen()?;
+        let listener = ports::open(&config).await?;
+        let data_dir = DataDir::open(&config.data)?;
+        warnings::log(&config);
+        let setup = NodeSetup {
+            config: &config,
+            limits,
+            data_dir: &data_dir,
+            worker: None,
+        };
+        match run_node(setup, listener, &mut signals).await? {
+            NodeOutcome::Stopped => Ok(()),
+            NodeOutcome::Restart => Err(reexec::restart()),
+            NodeOutcome::DiskFull(cause) => restart_for_room(&cause, &mut signals).await,
+            NodeOutcome::Left { was_drained } => {
+                membership::end(was_drained, &mut signals).await?;
+                info!("ended cleanly");
+                Ok(())
+            }
+        }
     })
 }
 
-/// What the process does after its node has stopped cleanly.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum AfterStop {
-    Exit,
+/// What a node runs with.
+#[derive(Clone, Copy)]
+pub struct NodeSetup<'a> {
+    pub config: &'a ServerConfig,
+    pub limits: ClientLimits,
+    pub data_dir: &'a DataDir,
+    /// `None` without a launcher.
+    pub worker: Option<&'a Worker>,
+}
+
+/// How a node has ended, if not by a failure.
+pub enum NodeOutcome {
+    Stopped,
+    /// It must start again in a fresh process.
     Restart,
+    /// The same, once the disk has room. The text is the error.
+    DiskFull(String),
+    /// It is no longer a member.
+    Left {
+        was_drained: bool,
+    },
 }
 
 /// Why a node stops.
@@ -95,38 +127,52 @@ enum NodeEnd {
     Removed,
 }
 
-async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterStop, Failure> {
-    let mut signals = Signals::listen()?;
-    let listener = ports::open(&config).await?;
-    let data_dir = DataDir::open(&config.data)?;
+/// Runs a node until it ends.
+pub async fn run_node(
+    setup: NodeSetup<'_>,
+    listener: NodeListener,
+    signals: &mut Signals,
+) -> Result<NodeOutcome, Failure> {
+    let NodeSetup {
+        config,
+        limits,
+        data_dir,
+        worker,
+    } = setup;
     info!(version = env!("CARGO_PKG_VERSION"), data = %data_dir.path().display(), name = config.name, "Holdfast starts");
     limits.store.log();
-    warnings::log(&config);
     let identity = match NodeIdentity::load(data_dir.path())? {
         Some(identity) => {
-            bootstrap::warn_of_settled_differences(&identity, &config);
+            bootstrap::warn_of_settled_differences(&identity, config);
             identity
         }
         None => {
             tokio::select! {
-                identity = bootstrap::bootstrap(&config, &data_dir, Arc::clone(&listener)) => identity?,
+                identity = bootstrap::bootstrap(config, data_dir, Arc::clone(&listener), worker) => identity?,
                 () = signals.stop_requested() => {
                     info!("stopped before this node was a member of a cluster; the next start goes on from here");
-                    return Ok(AfterStop::Exit);
+                    return Ok(NodeOutcome::Stopped);
                 }
             }
         }
     };
     let (end_sender, mut end) = watch::channel(None);
-    let node_config = runtime_config(&config, limits, &data_dir, identity, end_sender);
-    let node = match RunningNode::start(node_config, listener).await {
-        Err(error) if error.is_disk_full() => return Ok(pause_for_room(error, &mut signals).await),
-        Err(StartError::Removed) => return membership::end(false, &mut signals).await.map(|()| AfterStop::Exit),
+    let node_config = runtime_config(setup, identity, end_sender);
+    let started = match worker.map(|worker| worker.gossip.try_clone()) {
+        Some(gossip) => RunningNode::start_on(node_config, listener, gossip.map_err(StartError::NodePort)?).await,
+        None => RunningNode::start(node_config, listener).await,
+    };
+    let node = match started {
+        Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
+        Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
         started => started?,
     };
+    if let Some(worker) = worker {
+        worker.report(Progress::Running(node.clone()));
+    }
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
     let served = tokio::select! {
-        () = node.wait_until_confirmed() => serve(&config, limits, &data_dir, &node, &mut signals, end).await,
+        () = node.wait_until_confirmed() => serve(setup, &node, signals, end).await,
         _ = end.changed() => stop_reason(&end),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
     };
@@ -146,14 +192,11 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
         .changes(Changes::Unknown)
     });
     let next = match reason {
-        NodeEnd::DiskFull(failure) => return Ok(pause_for_room(failure, &mut signals).await),
-        NodeEnd::Drained | NodeEnd::Removed => {
-            drop(node);
-            membership::end(matches!(reason, NodeEnd::Drained), &mut signals).await?;
-            AfterStop::Exit
-        }
-        NodeEnd::Requested => stopped.map(|()| AfterStop::Exit)?,
-        NodeEnd::ClockWasAhead => stopped.map(|()| AfterStop::Restart)?,
+        NodeEnd::DiskFull(failure) => return Ok(NodeOutcome::DiskFull(failure.to_string())),
+        NodeEnd::Drained => return Ok(NodeOutcome::Left { was_drained: true }),
+        NodeEnd::Removed => return Ok(NodeOutcome::Left { was_drained: false }),
+        NodeEnd::Requested => stopped.map(|()| NodeOutcome::Stopped)?,
+        NodeEnd::ClockWasAhead => stopped.map(|()| NodeOutcome::Restart)?,
         NodeEnd::OldCopy => {
             stopped?;
             let old_copy = data_dir.put_store_aside()?;
@@ -162,7 +205,7 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
                 "the store was an old copy and is no longer served; this node restarts with an empty store, and fills it \
                  from the other nodes. Remove the old copy when that is done and nothing is missing"
             );
-            AfterStop::Restart
+            NodeOutcome::Restart
         }
     };
     info!("ended cleanly");
@@ -170,22 +213,27 @@ async fn run_node(config: ServerConfig, limits: ClientLimits) -> Result<AfterSto
 }
 
 /// A node on a full disk tries again by itself, because a supervisor would give up on it.
-async fn pause_for_room(cause: impl std::fmt::Display, signals: &mut Signals) -> AfterStop {
+async fn restart_for_room(cause: &str, signals: &mut Signals) -> Result<(), Failure> {
     const PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
     error!(%cause, "the disk is full: this node restarts until it has room. Free some space on the disk");
     tokio::select! {
-        () = tokio::time::sleep(PAUSE) => AfterStop::Restart,
-        () = signals.stop_requested() => AfterStop::Exit,
+        () = tokio::time::sleep(PAUSE) => Err(reexec::restart()),
+        () = signals.stop_requested() => Ok(()),
     }
 }
 
 fn runtime_config(
-    config: &ServerConfig,
-    limits: ClientLimits,
-    data_dir: &DataDir,
+    setup: NodeSetup<'_>,
     identity: NodeIdentity,
     end: watch::Sender<Option<StopReason>>,
 ) -> RuntimeConfig {
+    let NodeSetup {
+        config,
+        limits,
+        data_dir,
+        worker,
+    } = setup;
+    let on_progress = worker.map(|worker| Arc::clone(&worker.on_progress));
     RuntimeConfig {
         data: data_dir.path().to_owned(),
         addresses: bootstrap::moved_addresses(&identity, config),
@@ -196,6 +244,8 @@ fn runtime_config(
             ballast: true,
             cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
+            operation_time_max: worker.map(|_| config.disk_timeout),
+            distrusts_page_cache: worker.is_some(),
             ..Options::default()
         },
         gc: config.forgetting,
@@ -206,8 +256,9 @@ fn runtime_config(
             LostDiskAction::GiveUp => LostDiskPolicy::GiveUp,
         }),
         join_secret_file: config.join_secret_file.clone(),
-        on_stop: Box::new(move |why| {
-            let _ = end.send(Some(why));
+        on_stop: Box::new(move |why| match (why, &on_progress) {
+            (StopReason::StoreFailed(failure), Some(report)) if failure.is_hung => report(Progress::Hung(failure)),
+            (why, _) => drop(end.send(Some(why))),
         }),
         on_idle: Box::new(|| {
             // This thread has freed the cache, and is not one of the runtime's workers.
@@ -230,19 +281,18 @@ async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
 
 /// Serves clients until the node must stop.
 async fn serve(
-    config: &ServerConfig,
-    limits: ClientLimits,
-    data_dir: &DataDir,
+    setup: NodeSetup<'_>,
     node: &RunningNode,
     signals: &mut Signals,
     mut end: watch::Receiver<Option<StopReason>>,
 ) -> Result<NodeEnd, Failure> {
-    let admin_token = secrets::admin_token(config, node.identity());
+    let NodeSetup {
+        config,
+        data_dir,
+        worker,
+        ..
+    } = setup;
     let keeping_files = secrets::keep_files_current(config, data_dir, node)?;
-    let api = ApiConfig {
-        session_key: Some(node.identity().secret.derive("console sessions")),
-        ..service::api_config(config, limits, Some(admin_token), node.cluster().root.id.clone())
-    };
     // Only shown to people. A node that cannot read it runs as well.
     let registered_with = RegisteredWith::load(data_dir.path()).ok().flatten();
     let server = NodeServer {
@@ -262,10 +312,14 @@ async fn serve(
         data_dir.remove(crate::config::AUTHORITY_FILE)?;
     }
     crate::config::ServedPorts::save(config);
-    let frontends = Frontends::bind(api, server).await?;
+    let frontends = Frontends::bind(api_config(setup, node), server).await?;
     if let Some(tls) = frontends.tls_reloader().filter(|_| config.tls_auto) {
         renewing.spawn(auto_tls::renew(config.clone(), keyring, tls));
     }
+    if let Some(worker) = worker {
+        worker.open(frontends.own_metrics()).await;
+    }
+    let last_report = frontends.failure_reporter();
     let frontends = RunningFrontends::start(frontends);
     warnings::set_metrics(config);
     info!(
@@ -273,7 +327,9 @@ async fn serve(
         s3 = config.s3_advertise, rest = config.rest_advertise, node_address = config.node_advertise,
         "ready to serve"
     );
-    welcome::show(config);
+    if worker.is_none() {
+        welcome::show(config);
+    }
     membership::log_next_step(node);
     let reason = tokio::select! {
         request = frontends.serve_until_stop(signals) => {
@@ -291,6 +347,19 @@ async fn serve(
         }
         never = keeping_files => match never {},
     };
+    match &reason {
+        Err(failure) => last_report.report(IdleCause::Failed, &failure.what),
+        Ok(NodeEnd::DiskFull(failure)) => last_report.report(IdleCause::Full, &failure.to_string()),
+        Ok(_) => {}
+    }
+    drop(last_report);
+    if let Some(worker) = worker {
+        worker.report(Progress::Closed);
+        // Requests on a failed node cannot finish. Their clients should try another worker at once.
+        if matches!(reason, Err(_) | Ok(NodeEnd::DiskFull(_))) {
+            return reason;
+        }
+    }
     frontends.drain(|| node.end_event_streams()).await;
     if !matches!(reason, Ok(NodeEnd::Drained)) {
         return reason;
@@ -302,6 +371,22 @@ async fn serve(
             NodeEnd::Removed => reason,
             other => Ok(other),
         },
+    }
+}
+
+fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
+    let NodeSetup {
+        config, limits, worker, ..
+    } = setup;
+    let admin_token = secrets::admin_token(config, node.identity());
+    ApiConfig {
+        session_key: Some(node.identity().secret.derive("console sessions")),
+        disks: HostDisks {
+            own_path: std::path::absolute(&config.data).ok(),
+            idle: worker.map(|worker| worker.idle.clone()),
+        },
+        worker: worker.map(|worker| worker.frontends.clone()),
+        ..service::api_config(config, limits, Some(admin_token), node.cluster().root.id.clone())
     }
 }
 
@@ -333,4 +418,4 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
 }
 
 /// The listener of the node port, which founding and the running node share.
-type NodeListener = Arc<tokio::net::TcpListener>;
+pub type NodeListener = Arc<tokio::net::TcpListener>;

@@ -29,7 +29,7 @@ pub async fn open(config: &ServerConfig) -> Result<NodeListener, Failure> {
     Ok(Arc::new(node))
 }
 
-fn open_failed(port: &str, flag: &str, address: SocketAddr, error: &std::io::Error) -> Failure {
+pub fn open_failed(port: &str, flag: &str, address: SocketAddr, error: &std::io::Error) -> Failure {
     let advice = match error.kind() {
         ErrorKind::AddrInUse => {
             format!("stop the process that listens there (see `ss -ltunp`), or choose another port with {flag}")

@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_api::frontends::Frontends;
 use holdfast_api::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader};
 use holdfast_s3::configuration::lifecycle::DAY_MS;
+use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -21,13 +22,22 @@ use crate::server::{logging, machine, signals, supervisor};
 /// a process after 30 s, and the shutdown delay and the last sync need some of them.
 const DRAIN: Duration = Duration::from_secs(20);
 
-/// Runs a service until it ends. A failure is logged where the log is JSON, since its readers see
-/// nothing else, and otherwise returned, to be printed as by every command.
+/// Runs a service until it ends.
 pub fn run(
     config: ServerConfig,
     service: impl AsyncFnOnce(ServerConfig, ClientLimits) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     logging::start(&config)?;
+    log_warnings(&config);
+    machine::check_clock()?;
+    let (log_format, (runtime, limits)) = (config.log_format, start_runtime(&config)?);
+    let ended = runtime.block_on(service(config, limits));
+    // Tasks that outlived the drain are not waited for. They hold nothing that is not synced.
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    conclude(log_format, ended)
+}
+
+pub fn log_warnings(config: &ServerConfig) {
     for warning in &config.warnings {
         warn!("{warning}");
     }
@@ -45,20 +55,28 @@ pub fn run(
     if config.lifecycle_day_ms != DAY_MS {
         warn!("UNSAFE: lifecycle rules delete objects early. Remove --unsafe-lifecycle-day-s unless this is a test");
     }
-    let is_json = config.log_format == LogFormat::Json;
-    machine::check_clock()?;
-    let limits = client_limits::choose(&config, machine::raise_open_files());
-    let runtime = allocator::with_thread_caches(&mut tokio::runtime::Builder::new_multi_thread())
+}
+
+pub fn start_runtime(config: &ServerConfig) -> Result<(Runtime, ClientLimits), Failure> {
+    let limits = client_limits::choose(config, machine::raise_open_files());
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if let Some(threads) = client_limits::runtime_threads(config) {
+        builder.worker_threads(threads);
+    }
+    let runtime = allocator::with_thread_caches(&mut builder)
         .enable_all()
         .thread_name("holdfast")
         .build()
         .map_err(|error| Failure::io("threads cannot be started", &error))?;
-    let ended = runtime.block_on(service(config, limits));
-    // Tasks that outlived the drain are not waited for. They hold nothing that is not synced.
-    runtime.shutdown_timeout(Duration::from_secs(1));
+    Ok((runtime, limits))
+}
+
+/// Logs a failure where the log is JSON, since its readers see nothing else. Otherwise it is returned,
+/// to be printed as by every command.
+pub fn conclude(log_format: LogFormat, ended: Result<(), Failure>) -> Result<(), Failure> {
     logging::flush();
     if let Err(failure) = &ended
-        && is_json
+        && log_format == LogFormat::Json
     {
         error!(advice = failure.advice, state = %failure.changes, "{}", failure.what);
         std::process::exit(failure.exit as i32);

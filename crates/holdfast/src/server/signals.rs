@@ -1,17 +1,23 @@
 //! Signals to a server or gateway: SIGTERM and SIGINT stop it, SIGHUP reloads its certificate.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
 
 use crate::failure::{Exit, Failure};
 
-pub struct Signals {
-    term: Signal,
-    int: Signal,
-    hup: Signal,
+/// Whether this process is a worker, whose launcher alone judges a second request to stop.
+static IS_RELAYED: AtomicBool = AtomicBool::new(false);
+
+pub enum Signals {
+    System { term: Signal, int: Signal, hup: Signal },
+    Relayed(mpsc::UnboundedReceiver<SignalRequest>),
 }
 
 /// What a signal asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SignalRequest {
     /// From a supervisor, so a load balancer may still send requests.
     StopAfterDelay,
@@ -24,31 +30,44 @@ impl Signals {
     /// From here on, none of the signals ends the process by itself.
     pub fn listen() -> Result<Self, Failure> {
         let listen = |kind| signal(kind).map_err(|error| Failure::io("signals cannot be received", &error));
-        Ok(Self {
+        Ok(Self::System {
             term: listen(SignalKind::terminate())?,
             int: listen(SignalKind::interrupt())?,
             hup: listen(SignalKind::hangup())?,
         })
     }
 
+    /// A worker ignores its own signals, and follows those that its launcher relays. A terminal or a
+    /// supervisor may signal all processes, and the worker would take that for two requests.
+    pub fn from_launcher() -> Result<(mpsc::UnboundedSender<SignalRequest>, Self), Failure> {
+        // Tokio never removes a handler.
+        drop(Self::listen()?);
+        IS_RELAYED.store(true, Ordering::Relaxed);
+        let (relay, relayed) = mpsc::unbounded_channel();
+        Ok((relay, Self::Relayed(relayed)))
+    }
+
     pub async fn stop_requested(&mut self) {
-        tokio::select! {
-            _ = self.term.recv() => {}
-            _ = self.int.recv() => {}
-        }
+        while self.next().await == SignalRequest::ReloadCertificate {}
     }
 
     pub async fn next(&mut self) -> SignalRequest {
-        tokio::select! {
-            _ = self.term.recv() => SignalRequest::StopAfterDelay,
-            _ = self.int.recv() => SignalRequest::Stop,
-            _ = self.hup.recv() => SignalRequest::ReloadCertificate,
+        match self {
+            Self::System { term, int, hup } => tokio::select! {
+                _ = term.recv() => SignalRequest::StopAfterDelay,
+                _ = int.recv() => SignalRequest::Stop,
+                _ = hup.recv() => SignalRequest::ReloadCertificate,
+            },
+            Self::Relayed(relayed) => relayed.recv().await.unwrap_or(SignalRequest::Stop),
         }
     }
 }
 
 /// Lets one more SIGTERM or SIGINT end the process at once, whatever it is doing.
 pub fn exit_on_next_stop() {
+    if IS_RELAYED.load(Ordering::Relaxed) {
+        return;
+    }
     tokio::spawn(async {
         if let Ok(mut signals) = Signals::listen() {
             signals.stop_requested().await;

@@ -9,6 +9,7 @@ mod output;
 pub use output::flush;
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::{fmt, io};
 
 use holdfast_api::http::LOG_DIRECTIVES;
@@ -23,6 +24,17 @@ use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
 use access_line::PlainFormat;
 use output::LogOutput;
+
+/// Adds the field `disk` to every line of this process, because all workers share one log.
+pub fn name_disk(path: &Path, format: LogFormat) {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let quoted = serde_json::json!(path.to_string_lossy()).to_string();
+    let quoted = escape_control_in_json(&quoted);
+    match format {
+        LogFormat::Plain => output::replace_line_ends("\n", format!(" disk={quoted}\n")),
+        LogFormat::Json => output::replace_line_ends("}\n", format!(",\"disk\":{quoted}}}\n")),
+    }
+}
 
 pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     let filter = filter(&config.log)?;

@@ -8,7 +8,7 @@
 //! **Weak**: a process that is killed loses the lines that wait.
 
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,13 @@ const DELAY: Duration = Duration::from_millis(50);
 const BATCH_BYTES_MAX: usize = 4096;
 
 static BATCH: Mutex<Batch> = Mutex::new(Batch::new());
+
+/// The end of each line, and what replaces it.
+static LINE_END: OnceLock<(&str, String)> = OnceLock::new();
+
+pub(super) fn replace_line_ends(end: &'static str, replacement: String) {
+    let _ = LINE_END.set((end, replacement));
+}
 
 fn batch() -> MutexGuard<'static, Batch> {
     BATCH.lock().unwrap_or_else(PoisonError::into_inner)
@@ -75,7 +82,11 @@ pub(super) struct LineWriter<'a> {
 
 impl Write for LineWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let waits = batch().add(line, self.flusher.is_some(), Instant::now(), &mut io::stderr());
+        let replaced = LINE_END
+            .get()
+            .and_then(|(end, replacement)| Some([line.strip_suffix(end.as_bytes())?, replacement.as_bytes()].concat()));
+        let whole = replaced.as_deref().unwrap_or(line);
+        let waits = batch().add(whole, self.flusher.is_some(), Instant::now(), &mut io::stderr());
         if let Some(flusher) = self.flusher.filter(|_| waits) {
             // This takes a system call only if the thread is parked.
             flusher.unpark();

@@ -1,0 +1,203 @@
+//! One directory of `--data`, as the launcher sees it: its ports, its process, and why it is idle.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::PathBuf;
+
+use holdfast_api::http::{IdleCause, IdleDisk};
+use holdfast_node::clock::unix_ms;
+use tokio::sync::mpsc;
+use tracing::{error, info, warn};
+
+use crate::config::ServerConfig;
+use crate::failure::Failure;
+use crate::launcher::channel::{Order, StartOrder};
+use crate::launcher::directories::{Content, Directory, Inspection};
+use crate::launcher::fault::DiskFault;
+use crate::launcher::process::{ProcessEvent, WorkerProcess};
+use crate::launcher::roster::Roster;
+use crate::launcher::sockets::DiskPorts;
+
+/// With so many killed processes stuck at one path, only SIGHUP starts another.
+const STUCK_MAX: usize = 8;
+
+/// How far the process of a directory is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Stage {
+    /// It has none.
+    Idle,
+    Inspecting,
+    /// It waits to be started.
+    Inspected,
+    /// It founds, joins or opens its store.
+    Starting,
+    /// Its node runs.
+    Running,
+    Serving,
+    /// It finishes the requests that it has.
+    Closing,
+}
+
+pub struct Disk {
+    pub path: PathBuf,
+    /// The absolute path, by which status and the roster know it.
+    pub label: String,
+    pub stage: Stage,
+    /// The last reading. `None`: there is none yet, or the last attempt hung.
+    pub inspection: Option<Inspection>,
+    pub has_begun_founding: bool,
+    /// The copy that the directory holds.
+    pub roster: Roster,
+    /// It stays until a worker serves again.
+    pub fault: Option<DiskFault>,
+    idle_since_ms: u64,
+    ports: DiskPorts,
+    process: Option<WorkerProcess>,
+    /// Processes that were killed, and have not ended yet.
+    unreaped: Vec<u32>,
+    mounts_at_spawn: Vec<u8>,
+}
+
+impl Disk {
+    /// Takes the configuration of the directory's worker.
+    pub async fn open(config: ServerConfig) -> Result<Self, Failure> {
+        let absolute = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
+        Ok(Self {
+            ports: DiskPorts::open(&config).await?,
+            // Collecting the components drops a slash at the end.
+            label: absolute.components().collect::<PathBuf>().display().to_string(),
+            path: config.data,
+            stage: Stage::Idle,
+            inspection: None,
+            has_begun_founding: false,
+            roster: Roster::default(),
+            fault: None,
+            idle_since_ms: 0,
+            process: None,
+            unreaped: Vec::new(),
+            mounts_at_spawn: Vec::new(),
+        })
+    }
+
+    pub fn directory(&self) -> Directory<'_> {
+        Directory {
+            path: &self.path,
+            inspection: self.inspection.as_ref(),
+            is_running: self.is_started(),
+        }
+    }
+
+    pub fn is_started(&self) -> bool {
+        self.stage >= Stage::Starting
+    }
+
+    /// The id of the member that the directory holds.
+    pub fn member(&self) -> Option<u64> {
+        match self.inspection.as_ref()?.content {
+            Content::Member { node, .. } => Some(node),
+            _ => None,
+        }
+    }
+
+    pub fn has_cause(&self, cause: IdleCause) -> bool {
+        self.fault.as_ref().is_some_and(|fault| fault.cause == cause)
+    }
+
+    /// While a killed process is stuck at this path, another would get stuck too, unless the mounts have changed.
+    pub fn is_worth_trying(&self) -> bool {
+        self.unreaped.is_empty() || (self.unreaped.len() < STUCK_MAX && mounts() != self.mounts_at_spawn)
+    }
+
+    pub fn spawn(&mut self, index: usize, events: mpsc::UnboundedSender<ProcessEvent>) -> io::Result<()> {
+        self.mounts_at_spawn = mounts();
+        self.process = Some(WorkerProcess::spawn(index, &self.path, events)?);
+        self.stage = Stage::Inspecting;
+        Ok(())
+    }
+
+    pub fn start(&mut self, order: &StartOrder, [s3, rest]: [BorrowedFd<'_>; 2]) -> io::Result<()> {
+        self.stage = Stage::Starting;
+        self.update_ports();
+        self.ports.discard_datagrams();
+        let DiskPorts {
+            rest: own,
+            node,
+            gossip,
+        } = &self.ports;
+        let process = self.process.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        process.start(order, [s3, rest, own.fd(), node.fd(), gossip.as_fd()])
+    }
+
+    /// Reaches only a started worker.
+    pub fn send(&self, order: &Order) {
+        if let Some(process) = self.process.as_ref().filter(|_| self.is_started()) {
+            process.send(order);
+        }
+    }
+
+    pub fn takes_metrics(&self) -> bool {
+        self.stage == Stage::Serving && self.process.as_ref().is_some_and(|process| !process.is_congested())
+    }
+
+    pub fn has_process(&self, pid: u32) -> bool {
+        self.process.as_ref().is_some_and(|process| process.pid == pid)
+    }
+
+    /// Kills the process, and does not wait for its end.
+    pub fn kill(&mut self) {
+        self.unreaped.extend(self.process.take().map(|process| process.pid));
+        self.stage = Stage::Idle;
+    }
+
+    pub fn reaped(&mut self, pid: u32) {
+        self.unreaped.retain(|other| *other != pid);
+    }
+
+    pub fn has_unreaped(&self) -> bool {
+        !self.unreaped.is_empty()
+    }
+
+    pub fn update_ports(&mut self) {
+        self.ports.node.set_served(self.stage >= Stage::Starting);
+        self.ports.rest.set_served(self.stage == Stage::Serving);
+    }
+
+    /// Logs the fault, unless the last attempt ended the same way.
+    pub fn set_fault(&mut self, fault: DiskFault) {
+        let (disk, cause, Failure { what, advice, .. }) = (&self.label, fault.cause.name(), &fault.failure);
+        match &self.fault {
+            Some(before) if *before == fault => {}
+            _ if matches!(fault.cause, IdleCause::Removed | IdleCause::Waiting) => {
+                warn!(disk, cause, advice, "this disk is idle: {what}")
+            }
+            _ => error!(disk, cause, advice, "this disk is idle: {what}"),
+        }
+        if self.fault.replace(fault).is_none() {
+            self.idle_since_ms = unix_ms();
+        }
+    }
+
+    pub fn clear_fault(&mut self) {
+        if self.fault.take().is_some() {
+            info!(disk = self.label, "a worker serves from this path again");
+        }
+    }
+
+    pub fn as_idle(&self, roster: &Roster) -> Option<IdleDisk> {
+        let fault = self.fault.as_ref()?;
+        let removed = self.member().filter(|_| fault.cause == IdleCause::Removed);
+        Some(IdleDisk {
+            path: self.label.clone(),
+            member: removed.or_else(|| roster.member(&self.label)),
+            cause: fault.cause,
+            error: fault.failure.what.clone(),
+            advice: fault.failure.advice.clone(),
+            since_ms: self.idle_since_ms,
+        })
+    }
+}
+
+/// Reading this touches no mounted file system.
+fn mounts() -> Vec<u8> {
+    std::fs::read("/proc/self/mountinfo").unwrap_or_default()
+}

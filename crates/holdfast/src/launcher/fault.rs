@@ -1,0 +1,74 @@
+//! Why a directory has no worker, in the words that the log and the status show.
+
+use std::time::Duration;
+
+use holdfast_api::http::IdleCause;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::{Exit, Failure};
+use crate::launcher::directories::Refusal;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DiskFault {
+    pub cause: IdleCause,
+    /// Its exit code becomes the launcher's, if this fault ends it.
+    pub failure: Failure,
+}
+
+impl DiskFault {
+    pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, mount an empty one there";
+    const ERASE_DISK: &str = "erase the disk, which holds the cluster's keys, or mount an empty one there";
+
+    pub const fn new(cause: IdleCause, failure: Failure) -> Self {
+        Self { cause, failure }
+    }
+
+    pub fn refused(refusal: &Refusal) -> Self {
+        Self::new(refusal.cause, Failure::new(&refusal.error, &refusal.advice))
+    }
+
+    pub fn silent(timeout: Duration) -> Self {
+        let what = format!("its worker was silent for {timeout:?}, and was killed");
+        Self::new(IdleCause::Hung, Failure::new(what, Self::CHECK_DISK))
+    }
+
+    pub fn unmounted() -> Self {
+        let what = "the disk was unmounted, or its directory was moved or removed";
+        let failure = Failure::new(what, "mount it again, or mount an empty disk there");
+        Self::new(IdleCause::NotMounted, failure)
+    }
+
+    /// Keeps the error of the last failure.
+    pub fn retired(last: Option<&Self>) -> Self {
+        let what = last.map_or("it failed three times in an hour", |last| &last.failure.what);
+        let advice =
+            "it has failed three times in an hour: mount an empty disk there, or restart the server to try it again";
+        Self::new(IdleCause::Retired, Failure::new(what, advice))
+    }
+
+    pub fn not_admitted() -> Self {
+        let failure = Failure::new(
+            "it can join only when a majority of the members is up, and all are known to run this release",
+            "start or upgrade the other members; the disk then joins by itself",
+        );
+        Self::new(IdleCause::Waiting, failure)
+    }
+
+    pub fn removed() -> Self {
+        let failure = Failure::new("its member was removed from the cluster", Self::ERASE_DISK);
+        Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
+    }
+
+    pub fn drained() -> Self {
+        let failure = Failure::new("its member has handed over its data, and has left", Self::ERASE_DISK);
+        Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
+    }
+
+    /// The failure with which the launcher ends.
+    pub fn failure_at(&self, path: &str) -> Failure {
+        Failure {
+            what: format!("{path}: {}", self.failure.what),
+            ..self.failure.clone()
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `holdfast server` with several directories: the launcher starts one worker process for each, and every
+//! worker is an ordinary member of the cluster (rules K1, K3, K4).
+//!
+//! **Invariant:** the launcher stores nothing, and touches no data directory. Even the inspection of a
+//! directory runs in its worker. So a disk that hangs blocks only a process that can be killed, and an
+//! idle disk can be unmounted.
+//!
+//! **Weak:** a killed worker that is stuck in the kernel keeps its copies of the listening sockets. They do not
+//! hinder this launcher, but a new one cannot open the ports before that process has ended.
+
+mod channel;
+mod check;
+mod directories;
+mod disk;
+mod entry;
+mod fault;
+mod file_system;
+mod link;
+mod process;
+mod reporter;
+mod restarts;
+mod roster;
+mod sockets;
+mod supervisor;
+pub mod worker;
+
+use tracing::info;
+
+use crate::config::{ServerArgs, ServerConfig, Sources, gather};
+use crate::failure::Failure;
+use crate::server::signals::Signals;
+use crate::server::{self, logging, machine, membership, service, warnings};
+use supervisor::{Conclusion, Supervisor};
+
+/// Runs `server`. With one directory, this process is the node itself.
+pub fn run(args: ServerArgs, json: bool, variable_warnings: Vec<String>) -> Result<(), Failure> {
+    let is_check = args.check;
+    let sources = gather(args, variable_warnings)?;
+    let config = sources.clone().resolve()?;
+    match (config.needs_launcher(), is_check) {
+        (false, true) => server::check::run(&config, json),
+        (false, false) => server::run(config),
+        (true, true) => check::run(&config, json),
+        (true, false) => {
+            logging::start(&config)?;
+            service::conclude(config.log_format, launch(&config, sources))
+        }
+    }
+}
+
+fn launch(config: &ServerConfig, sources: Sources) -> Result<(), Failure> {
+    info!(
+        version = env!("CARGO_PKG_VERSION"),
+        disks = config.directories.len(),
+        name = config.name,
+        "Holdfast starts a worker for each disk"
+    );
+    service::log_warnings(config);
+    warnings::log(config);
+    machine::check_clock()?;
+    machine::raise_open_files();
+    channel::encode(&sources).map_err(|error| {
+        let what = format!("the settings cannot be passed to the workers: {error}");
+        Failure::usage(what, "use only paths that are valid UTF-8")
+    })?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::io("the launcher cannot be started", &error))?;
+    runtime.block_on(async {
+        let mut signals = Signals::listen()?;
+        match Supervisor::open(config, sources).await?.run(&mut signals).await? {
+            Conclusion::Stopped => info!("all workers have ended cleanly"),
+            Conclusion::Left { was_drained } => membership::end(was_drained, &mut signals).await?,
+        }
+        Ok(())
+    })
+}

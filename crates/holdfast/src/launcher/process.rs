@@ -1,0 +1,132 @@
+//! A worker's process, as the launcher sees it.
+//!
+//! **Invariant:** nothing here blocks. A killed process may stay in the kernel for as long as its disk
+//! hangs, so a task of its own reaps it.
+
+use std::io;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::launcher::channel::{Order, Report, StartOrder, encode, send_sockets};
+
+/// Orders that wait for one worker. Only a worker that hangs has more than a few.
+const ORDERS_MAX: usize = 1024;
+
+/// What a process did.
+pub struct ProcessEvent {
+    /// Its directory's position in `--data`.
+    pub index: usize,
+    pub pid: u32,
+    pub kind: ProcessEventKind,
+}
+
+pub enum ProcessEventKind {
+    Reported(Box<Report>),
+    /// It was reaped. The text says how it ended.
+    Exited(String),
+}
+
+/// Dropping it kills the process.
+pub struct WorkerProcess {
+    pub pid: u32,
+    channel: UnixStream,
+    orders: mpsc::Sender<Vec<u8>>,
+    _kill: oneshot::Sender<()>,
+}
+
+impl WorkerProcess {
+    /// Must be called on the main thread, because Linux kills a worker when the thread that spawned it ends.
+    pub fn spawn(index: usize, path: &Path, events: mpsc::UnboundedSender<ProcessEvent>) -> io::Result<Self> {
+        let (channel, theirs) = UnixStream::pair()?;
+        channel.set_nonblocking(true)?;
+        let (reader, writer) = tokio::net::UnixStream::from_std(channel.try_clone()?)?.into_split();
+        let child = Command::new(own_program()?)
+            .arg0("holdfast")
+            .args(["worker", "--"])
+            .arg(path)
+            .env_remove("NOTIFY_SOCKET")
+            .stdin(Stdio::from(OwnedFd::from(theirs)))
+            .spawn()?;
+        let pid = child.id().unwrap_or_default();
+        let ((kill, killed), (orders, queued)) = (oneshot::channel(), mpsc::channel(ORDERS_MAX));
+        tokio::spawn(write_orders(writer, queued));
+        tokio::spawn(watch(child, reader, killed, move |kind| {
+            let _ = events.send(ProcessEvent { index, pid, kind });
+        }));
+        Ok(Self {
+            pid,
+            channel,
+            orders,
+            _kill: kill,
+        })
+    }
+
+    pub fn start(&self, order: &StartOrder, sockets: [BorrowedFd<'_>; 5]) -> io::Result<()> {
+        send_sockets(&self.channel, sockets)?;
+        self.orders.try_send(encode(order)?).map_err(io::Error::other)
+    }
+
+    /// A worker that has ended or hangs misses the order. The launcher learns of either by other means.
+    pub fn send(&self, order: &Order) {
+        if let Ok(line) = encode(order) {
+            let _ = self.orders.try_send(line);
+        }
+    }
+
+    /// Whether so many orders wait that requests for metrics must leave room for the others.
+    pub fn is_congested(&self) -> bool {
+        self.orders.capacity() < ORDERS_MAX / 2
+    }
+}
+
+/// The running program, even if a package upgrade has put another version at its path.
+fn own_program() -> io::Result<PathBuf> {
+    let running = Path::new("/proc/self/exe");
+    if running.exists() {
+        Ok(running.to_owned())
+    } else {
+        std::env::current_exe()
+    }
+}
+
+async fn write_orders(mut writer: OwnedWriteHalf, mut queued: mpsc::Receiver<Vec<u8>>) {
+    while let Some(line) = queued.recv().await {
+        if writer.write_all(&line).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Passes on all reports before it tells of the exit.
+async fn watch(
+    mut child: Child,
+    reader: OwnedReadHalf,
+    killed: oneshot::Receiver<()>,
+    emit: impl Fn(ProcessEventKind),
+) {
+    let mut lines = BufReader::new(reader).lines();
+    let reading = async {
+        while let Ok(Some(line)) = lines.next_line().await {
+            if let Ok(report) = serde_json::from_str(&line) {
+                emit(ProcessEventKind::Reported(report));
+            }
+        }
+        let _ = child.wait().await;
+    };
+    tokio::select! {
+        () = reading => {}
+        _ = killed => {}
+    }
+    let _ = child.start_kill();
+    let status = child.wait().await;
+    emit(ProcessEventKind::Exited(
+        status.map_or_else(|error| error.to_string(), |status| status.to_string()),
+    ));
+}

@@ -1,0 +1,232 @@
+//! Decides when a worker is killed, and when its directory is tried again (rule K3).
+//!
+//! Time is counted in ticks of the launcher, not read from a clock. So a machine that was suspended, or
+//! a launcher that was stopped, does not take all its workers for silent.
+
+use holdfast_api::http::IdleCause;
+
+/// Ticks in the disk timeout, which is a minute. A worker sends one heartbeat in each tick.
+pub const TICKS_PER_TIMEOUT: u32 = 12;
+const MINUTE: u64 = TICKS_PER_TIMEOUT as u64;
+const HOUR: u64 = 60 * MINUTE;
+/// So many failures within an hour retire a disk.
+const FAILURES_MAX: usize = 3;
+/// Failures this close together may have one cause. Idle workers notice a hang up to a minute later than busy ones.
+const AT_ONCE: u64 = 2 * MINUTE;
+/// A worker that has missed this many heartbeats is not asked for its metrics.
+const LATE_AFTER: u64 = 3;
+
+/// What the passing of time asks of the launcher.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Due {
+    /// The worker has been silent for the whole timeout.
+    Kill,
+    /// The directory is idle, and may be tried again.
+    Try,
+}
+
+/// The timers and the failures of all directories, by their position in `--data`.
+#[derive(Debug)]
+pub struct RestartPolicy {
+    now: u64,
+    disks: Vec<DiskHistory>,
+}
+
+#[derive(Clone, Default, Debug)]
+struct DiskHistory {
+    /// When its process last spoke. `None`: it has no process.
+    heard_at: Option<u64>,
+    retry_at: u64,
+    /// Whether its process runs a node, and does not only inspect the directory.
+    is_started: bool,
+    /// Its last failure, counted or not.
+    failed_at: Option<u64>,
+    /// The failures that count, oldest first.
+    failures: Vec<u64>,
+}
+
+impl RestartPolicy {
+    pub fn new(disk_count: usize) -> Self {
+        Self {
+            now: 0,
+            disks: vec![DiskHistory::default(); disk_count],
+        }
+    }
+
+    /// Ticks since the launcher started.
+    pub const fn now(&self) -> u64 {
+        self.now
+    }
+
+    pub fn tick(&mut self) -> Vec<(usize, Due)> {
+        self.now += 1;
+        let due = |disk: &DiskHistory| match disk.heard_at {
+            Some(heard_at) => (self.now - heard_at > MINUTE).then_some(Due::Kill),
+            None => (self.now >= disk.retry_at).then_some(Due::Try),
+        };
+        let disks = self.disks.iter().enumerate();
+        disks.filter_map(|(index, disk)| Some((index, due(disk)?))).collect()
+    }
+
+    /// The directory's process was spawned, or has sent a message.
+    pub fn heard(&mut self, index: usize) {
+        self.disks[index].heard_at = Some(self.now);
+    }
+
+    pub fn is_late(&self, index: usize) -> bool {
+        self.disks[index].heard_at.is_none_or(|at| self.now - at >= LATE_AFTER)
+    }
+
+    /// The process runs a node from now on. An empty disk does not inherit the failures of its path.
+    pub fn started(&mut self, index: usize, is_empty: bool) {
+        let disk = &mut self.disks[index];
+        disk.is_started = true;
+        if is_empty {
+            disk.failures.clear();
+        }
+    }
+
+    /// The process has ended or was killed. `None`: its node asked for a restart.
+    pub fn ended(&mut self, index: usize, cause: Option<IdleCause>) {
+        let disk = &mut self.disks[index];
+        let was_started = std::mem::take(&mut disk.is_started);
+        let has_failed = matches!(cause, Some(IdleCause::Failed | IdleCause::Hung | IdleCause::NotMounted));
+        let is_soon = was_started && (has_failed || matches!(cause, None | Some(IdleCause::Full)));
+        disk.heard_at = None;
+        disk.retry_at = self.now + if is_soon { 1 } else { MINUTE };
+        if was_started && has_failed {
+            disk.failed_at = Some(self.now);
+            disk.failures.retain(|at| self.now - at <= HOUR);
+            disk.failures.push(self.now);
+            self.forgive_common_failure();
+        }
+    }
+
+    /// Whether only an empty disk may start at this path. Time alone never ends that.
+    pub fn is_retired(&self, index: usize) -> bool {
+        self.disks[index].failures.len() >= FAILURES_MAX
+    }
+
+    /// If most workers have just failed, the fault lies with the machine or its controller.
+    fn forgive_common_failure(&mut self) {
+        let now = self.now;
+        let has_just_failed = |disk: &&DiskHistory| disk.failed_at.is_some_and(|at| now - at <= AT_ONCE);
+        let failed = self.disks.iter().filter(has_just_failed).count();
+        let unharmed = self
+            .disks
+            .iter()
+            .filter(|disk| disk.is_started && !has_just_failed(disk));
+        if failed > unharmed.count().max(1) {
+            for disk in &mut self.disks {
+                disk.failures.retain(|at| now - at > AT_ONCE);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn running(disk_count: usize) -> RestartPolicy {
+        let mut policy = RestartPolicy::new(disk_count);
+        for index in 0..disk_count {
+            restart(&mut policy, index);
+        }
+        policy
+    }
+
+    fn restart(policy: &mut RestartPolicy, index: usize) {
+        policy.heard(index);
+        policy.started(index, false);
+    }
+
+    fn fail(policy: &mut RestartPolicy, index: usize) {
+        restart(policy, index);
+        policy.ended(index, Some(IdleCause::Failed));
+    }
+
+    /// The number of ticks until this is due.
+    fn ticks_until(policy: &mut RestartPolicy, wanted: (usize, Due)) -> u64 {
+        (1..HOUR).find(|_| policy.tick().contains(&wanted)).expect("it is due")
+    }
+
+    #[test]
+    fn only_a_whole_timeout_of_silence_kills() {
+        let mut policy = running(2);
+        for _ in 0..MINUTE {
+            assert_eq!(policy.tick(), []);
+            policy.heard(1);
+        }
+        assert!(policy.is_late(0) && !policy.is_late(1));
+        assert_eq!(policy.tick(), [(0, Due::Kill)]);
+    }
+
+    #[test]
+    fn a_failed_worker_restarts_soon_and_an_idle_directory_is_tried_once_a_minute() {
+        let mut policy = running(1);
+        policy.ended(0, Some(IdleCause::Failed));
+        assert_eq!(ticks_until(&mut policy, (0, Due::Try)), 1);
+        for _ in 0..5 {
+            policy.heard(0);
+            policy.ended(0, Some(IdleCause::NotMounted));
+            assert_eq!(ticks_until(&mut policy, (0, Due::Try)), MINUTE);
+        }
+        assert!(!policy.is_retired(0), "an inspection that finds nothing is no failure");
+    }
+
+    #[test]
+    fn three_failures_in_an_hour_retire_a_disk_until_an_empty_one_comes() {
+        let mut policy = running(4);
+        for _ in 0..FAILURES_MAX {
+            assert!(!policy.is_retired(0));
+            fail(&mut policy, 0);
+            policy.now += HOUR / 2;
+        }
+        policy.now += 100 * HOUR;
+        policy.ended(0, Some(IdleCause::Retired));
+        assert!(policy.is_retired(0));
+        policy.started(0, true);
+        assert!(!policy.is_retired(0));
+    }
+
+    #[test]
+    fn rare_failures_full_disks_and_requested_restarts_retire_nothing() {
+        let mut policy = running(4);
+        for _ in 0..10 {
+            fail(&mut policy, 0);
+            for cause in [None, Some(IdleCause::Full)] {
+                restart(&mut policy, 1);
+                policy.ended(1, cause);
+            }
+            assert!(!policy.is_retired(0) && !policy.is_retired(1));
+            policy.now += HOUR / 2 + 1;
+        }
+    }
+
+    #[test]
+    fn failures_of_most_workers_at_once_do_not_count_but_those_of_half_do() {
+        for (failing, is_retired) in [(2, true), (3, false), (4, false)] {
+            let mut policy = running(4);
+            for _ in 0..FAILURES_MAX {
+                (0..4).for_each(|index| restart(&mut policy, index));
+                for index in 0..failing {
+                    policy.ended(index, Some(IdleCause::Hung));
+                    policy.now += 1;
+                }
+                policy.now += 5 * MINUTE;
+            }
+            assert!(
+                (0..failing).all(|index| policy.is_retired(index) == is_retired),
+                "{failing}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_last_worker_is_not_most_workers() {
+        let mut policy = running(1);
+        (0..FAILURES_MAX).for_each(|_| fail(&mut policy, 0));
+        assert!(policy.is_retired(0));
+    }
+}

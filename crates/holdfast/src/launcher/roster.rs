@@ -1,0 +1,151 @@
+//! Remembers which member served at which path, so that a disk that is missing after a reboot is still
+//! named as its member, and an empty disk there can take that member's place.
+//!
+//! The launcher stores nothing. Each worker keeps a copy in its directory, and the newest copy wins.
+//!
+//! **Weak:** a path that is spelt differently in `--data` is another path.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use holdfast_node::text_file;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::secret_file::write_secret;
+
+/// In `identity/`, because older releases refuse a data directory with other names in it.
+const FILE: &str = "identity/disks.json";
+/// Enough for 255 long paths.
+const FILE_BYTES_MAX: u64 = 2 << 20;
+
+/// The members of this machine, by the absolute paths of their directories.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Roster {
+    /// Rises with each change.
+    pub generation: u64,
+    paths: BTreeMap<String, RosterEntry>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct RosterEntry {
+    member: u64,
+    /// The last member at this path that held data. It differs from `member` while that is a spare.
+    last_serving: Option<u64>,
+}
+
+/// What a member does in the layout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum DiskRole {
+    Spare,
+    Serving,
+    /// It is drained on purpose, so no disk shall take its place.
+    Leaving,
+}
+
+impl Roster {
+    /// A file that is missing or damaged counts as the oldest copy.
+    pub fn load(data: &Path) -> Self {
+        let text = text_file::read(&data.join(FILE), FILE_BYTES_MAX).ok();
+        text.and_then(|text| serde_json::from_str(&text).ok())
+            .unwrap_or_default()
+    }
+
+    pub fn save(&self, data: &Path) -> Result<(), Failure> {
+        if Self::load(data) == *self {
+            return Ok(());
+        }
+        write_secret(&data.join(FILE), &serde_json::json!(self).to_string())
+    }
+
+    pub fn member(&self, path: &str) -> Option<u64> {
+        self.paths.get(path).map(|entry| entry.member)
+    }
+
+    /// The member whose place the spare at this path may take.
+    pub fn predecessor(&self, path: &str) -> Option<u64> {
+        let entry = self.paths.get(path)?;
+        entry.last_serving.filter(|former| *former != entry.member)
+    }
+
+    /// Records that a member runs at a path. Returns whether that is news.
+    pub fn record(&mut self, path: &str, member: u64, role: DiskRole) -> bool {
+        let mut paths = self.paths.clone();
+        // Disks may change their mount points. The member that was here is then expected where this one was.
+        if let Some((former_path, moved)) = self.paths.iter().find(|(_, entry)| entry.member == member)
+            && former_path != path
+        {
+            paths.remove(former_path);
+            if let Some(displaced) = paths.insert(path.to_owned(), *moved) {
+                paths.insert(former_path.clone(), displaced);
+            }
+        }
+        let inherited = paths.get(path).and_then(|entry| entry.last_serving);
+        // A member that runs needs no successor, wherever it ran before.
+        for entry in paths.values_mut() {
+            entry.last_serving = entry.last_serving.filter(|former| *former != member);
+        }
+        let last_serving = match role {
+            DiskRole::Spare => inherited.filter(|former| *former != member),
+            DiskRole::Serving => Some(member),
+            DiskRole::Leaving => None,
+        };
+        paths.insert(path.to_owned(), RosterEntry { member, last_serving });
+        let has_changed = paths != self.paths;
+        self.generation = self.generation.saturating_add(u64::from(has_changed));
+        self.paths = paths;
+        has_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DiskRole::{Leaving, Serving, Spare};
+    use super::*;
+
+    fn two_disks() -> Roster {
+        let mut roster = Roster::default();
+        assert!(roster.record("/a", 1, Serving) && roster.record("/b", 2, Serving));
+        assert!(!roster.record("/a", 1, Serving));
+        roster
+    }
+
+    #[test]
+    fn a_spare_has_a_predecessor_until_it_serves_even_if_another_spare_failed_in_between() {
+        let mut roster = two_disks();
+        assert_eq!(roster.predecessor("/a"), None);
+        for spare in [3, 4] {
+            roster.record("/a", spare, Spare);
+            assert_eq!((roster.member("/a"), roster.predecessor("/a")), (Some(spare), Some(1)));
+        }
+        roster.record("/a", 4, Serving);
+        assert_eq!(roster.predecessor("/a"), None);
+    }
+
+    #[test]
+    fn a_member_that_left_on_purpose_or_runs_elsewhere_has_no_successor() {
+        let mut roster = two_disks();
+        roster.record("/a", 1, Leaving);
+        roster.record("/a", 3, Spare);
+        roster.record("/b", 4, Spare);
+        roster.record("/c", 2, Serving);
+        assert_eq!((roster.predecessor("/a"), roster.predecessor("/b")), (None, None));
+    }
+
+    #[test]
+    fn a_missing_member_is_expected_at_the_path_that_became_free() {
+        let mut roster = two_disks();
+        roster.record("/b", 1, Serving);
+        assert_eq!((roster.member("/a"), roster.member("/b")), (Some(2), Some(1)));
+        roster.record("/a", 3, Spare);
+        assert_eq!(roster.predecessor("/a"), Some(2));
+    }
+
+    #[test]
+    fn the_stored_form_stays_readable() {
+        let stored =
+            r#"{"generation":2,"paths":{"/a":{"member":1,"last_serving":1},"/b":{"member":2,"last_serving":2}}}"#;
+        assert_eq!(serde_json::from_str::<Roster>(stored).expect("valid"), two_disks());
+    }
+}

@@ -1,0 +1,501 @@
+//! The launcher's loop: it follows the reports of the workers, the signals and the ticks, and carries out
+//! what `directories`, `entry` and `restarts` decide.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_api::http::{IdleCause, IdleDisk};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
+use tracing::{info, warn};
+
+use crate::config::{ServerConfig, Sources};
+use crate::failure::{Changes, Exit, Failure};
+use crate::launcher::channel::{Ending, Entry, Invitation, Order, Report, StartOrder};
+use crate::launcher::directories::{Content, Directory, Verdict, check_start, judge};
+use crate::launcher::disk::{Disk, Stage};
+use crate::launcher::entry::first_entries;
+use crate::launcher::fault::DiskFault;
+use crate::launcher::process::{ProcessEvent, ProcessEventKind};
+use crate::launcher::restarts::{Due, RestartPolicy, TICKS_PER_TIMEOUT};
+use crate::launcher::roster::Roster;
+use crate::launcher::sockets::HeldPort;
+use crate::server::signals::{SignalRequest, Signals};
+use crate::server::{supervisor as systemd, welcome};
+
+/// Ticks for which members wait for the inspection of a slow directory, which might hold their twin (rule K1).
+const INSPECTION_TICKS: u64 = 2;
+/// After the shutdown delay a worker has 20 s for requests and 15 s for its last sync. systemd allows 40 s.
+const STOP_WITHIN: Duration = Duration::from_secs(37);
+/// How long the launcher's own end waits for that of its workers, which frees their locks and ports.
+const REAP_WITHIN: Duration = Duration::from_secs(2);
+
+/// Why the launcher ends without a failure.
+pub enum Conclusion {
+    Stopped,
+    /// No directory holds a member any more.
+    Left {
+        was_drained: bool,
+    },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The directories are inspected for the first time.
+    Inspecting,
+    /// No directory holds a member yet, and any failure ends the launcher.
+    Founding,
+    Running,
+    Stopping,
+}
+
+pub struct Supervisor<'a> {
+    config: &'a ServerConfig,
+    sources: Sources,
+    phase: Phase,
+    disks: Vec<Disk>,
+    /// The S3 and the REST port.
+    shared: [HeldPort; 2],
+    policy: RestartPolicy,
+    roster: Roster,
+    /// Members whose removal a worker has seen. Their directories are not opened again.
+    removed: BTreeSet<u64>,
+    /// What the workers were last told.
+    idle: Vec<IdleDisk>,
+    has_had_member: bool,
+    has_served: bool,
+    was_drained: bool,
+    stop_by: Instant,
+    /// The first failure of a worker during the stop.
+    stop_failure: Option<Failure>,
+    conclusion: Option<Result<Conclusion, Failure>>,
+    event_sender: mpsc::UnboundedSender<ProcessEvent>,
+    events: mpsc::UnboundedReceiver<ProcessEvent>,
+}
+
+impl<'a> Supervisor<'a> {
+    /// Opens all ports.
+    pub async fn open(config: &'a ServerConfig, sources: Sources) -> Result<Self, Failure> {
+        let shared = [
+            HeldPort::open("S3", "--s3-bind", config.s3_bind).await?,
+            HeldPort::open("REST", "--rest-bind", config.rest_bind).await?,
+        ];
+        let mut disks = Vec::new();
+        for index in 0..config.directories.len() {
+            disks.push(Disk::open(config.for_disk(index)).await?);
+        }
+        let (event_sender, events) = mpsc::unbounded_channel();
+        Ok(Self {
+            config,
+            sources,
+            phase: Phase::Inspecting,
+            policy: RestartPolicy::new(disks.len()),
+            disks,
+            shared,
+            roster: Roster::default(),
+            removed: BTreeSet::new(),
+            idle: Vec::new(),
+            has_had_member: false,
+            has_served: false,
+            was_drained: false,
+            stop_by: Instant::now(),
+            stop_failure: None,
+            conclusion: None,
+            event_sender,
+            events,
+        })
+    }
+
+    pub async fn run(mut self, signals: &mut Signals) -> Result<Conclusion, Failure> {
+        let period = self.config.disk_timeout / TICKS_PER_TIMEOUT;
+        let mut ticks = interval_at(Instant::now() + period, period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        (0..self.disks.len()).for_each(|index| self.spawn(index));
+        let conclusion = loop {
+            self.start_inspected();
+            self.conclude_if_done();
+            if let Some(conclusion) = self.conclusion.take() {
+                break conclusion;
+            }
+            self.publish();
+            tokio::select! {
+                // A terminal sends its signal to the workers as well. Their ends must not count as failures.
+                biased;
+                request = signals.next() => self.on_signal(request),
+                () = sleep_until(self.stop_by), if self.phase == Phase::Stopping => self.give_up_stop(),
+                _ = ticks.tick() => self.on_tick(),
+                Some(event) = self.events.recv() => self.on_event(event),
+            }
+        };
+        self.disks.iter_mut().for_each(Disk::kill);
+        let _ = timeout(REAP_WITHIN, self.reap()).await;
+        conclusion
+    }
+
+    async fn reap(&mut self) {
+        while self.disks.iter().any(Disk::has_unreaped)
+            && let Some(event) = self.events.recv().await
+        {
+            self.on_event(event);
+        }
+    }
+
+    fn on_signal(&mut self, request: SignalRequest) {
+        let is_serving = self.disks.iter().any(|disk| disk.stage == Stage::Serving);
+        self.broadcast(&Order::Signal(request));
+        match (request, self.phase) {
+            (SignalRequest::ReloadCertificate, Phase::Running) => {
+                self.at_stage(Stage::Idle)
+                    .into_iter()
+                    .for_each(|index| self.spawn(index));
+            }
+            (SignalRequest::ReloadCertificate, _) => {}
+            // The workers cut their shutdown delay short.
+            (_, Phase::Stopping) if is_serving => {}
+            (_, Phase::Stopping) => {
+                warn!("second request to stop: exiting at once");
+                self.conclusion = Some(Err(Failure::already_reported(Exit::Interrupted)));
+            }
+            _ => {
+                systemd::stopping();
+                self.phase = Phase::Stopping;
+                let delay = self.config.shutdown_delay.min(Duration::from_secs(u32::MAX.into()));
+                self.stop_by = Instant::now() + delay + STOP_WITHIN;
+                self.disks
+                    .iter_mut()
+                    .filter(|disk| !disk.is_started())
+                    .for_each(Disk::kill);
+            }
+        }
+    }
+
+    fn give_up_stop(&mut self) {
+        for index in 0..self.disks.len() {
+            if self.disks[index].is_started() {
+                let failure = Failure::new("its worker did not stop in time, and was killed", DiskFault::CHECK_DISK);
+                self.end(index, Some(DiskFault::new(IdleCause::Hung, failure)));
+            }
+        }
+    }
+
+    fn on_tick(&mut self) {
+        for (index, due) in self.policy.tick() {
+            let disk = &mut self.disks[index];
+            match (due, disk.stage, self.phase) {
+                (Due::Try, _, Phase::Running) if disk.is_worth_trying() => self.spawn(index),
+                (Due::Try, ..) | (Due::Kill, Stage::Idle, _) => {}
+                // A worker that waits for the launcher sends no heartbeat.
+                (Due::Kill, Stage::Inspected, Phase::Running) => self.end(index, Some(DiskFault::not_admitted())),
+                (Due::Kill, Stage::Inspected, _) => self.policy.heard(index),
+                (Due::Kill, ..) => {
+                    disk.inspection.take_if(|_| disk.stage == Stage::Inspecting);
+                    self.end(index, Some(DiskFault::silent(self.config.disk_timeout)));
+                }
+            }
+        }
+        self.ask_for_invitation();
+    }
+
+    fn on_event(&mut self, ProcessEvent { index, pid, kind }: ProcessEvent) {
+        let is_current = self.disks[index].has_process(pid);
+        match kind {
+            ProcessEventKind::Reported(report) if is_current => {
+                self.policy.heard(index);
+                self.on_report(index, *report);
+            }
+            ProcessEventKind::Reported(_) => {}
+            ProcessEventKind::Exited(status) => {
+                if is_current {
+                    let failure = Failure::new(
+                        format!("its worker ended with {status}"),
+                        "check the log, and the kernel's",
+                    );
+                    self.end(index, Some(DiskFault::new(IdleCause::Failed, failure)));
+                }
+                self.disks[index].reaped(pid);
+            }
+        }
+    }
+
+    fn on_report(&mut self, index: usize, report: Report) {
+        let disk = &mut self.disks[index];
+        match report {
+            Report::Alive => {}
+            Report::Inspected {
+                inspection,
+                has_begun_founding,
+                roster,
+            } => {
+                (disk.inspection, disk.has_begun_founding, disk.roster) =
+                    (Some(inspection), has_begun_founding, roster);
+                if disk.stage == Stage::Inspecting {
+                    disk.stage = Stage::Inspected;
+                    self.start_inspected();
+                    self.ask_for_invitation();
+                }
+            }
+            Report::Invitation(invitation) => self.admit(&invitation),
+            Report::Member { id, role, removed } => {
+                disk.stage = disk.stage.max(Stage::Running);
+                self.has_had_member = true;
+                self.removed.extend(removed);
+                if self.phase == Phase::Founding {
+                    self.phase = Phase::Running;
+                }
+                let has_changed = self.roster.record(&disk.label, id, role);
+                let told = if has_changed {
+                    0..self.disks.len()
+                } else {
+                    index..index + 1
+                };
+                let roster = Order::Roster(self.roster.clone());
+                self.disks[told].iter().for_each(|disk| disk.send(&roster));
+                if !self.at_stage(Stage::Inspected).is_empty() {
+                    self.disks[index].send(&Order::Invite);
+                }
+            }
+            Report::Opening => self.open_to_clients(index),
+            Report::Closed => disk.stage = Stage::Closing,
+            Report::GatherMetrics { request } => self.gather_metrics(index, request),
+            Report::Metrics {
+                asker,
+                request,
+                name,
+                page,
+            } => {
+                if let Some(asker) = self.disks.get(asker).filter(|asker| asker.takes_metrics()) {
+                    asker.send(&Order::Metrics { request, name, page });
+                }
+            }
+            Report::Ended(Ending::Stopped | Ending::Restart) => self.end(index, None),
+            Report::Ended(Ending::Drained) => {
+                self.was_drained = true;
+                self.end(index, Some(DiskFault::drained()));
+            }
+            Report::Ended(Ending::Idle(fault)) => self.end(index, Some(fault)),
+        }
+    }
+
+    fn open_to_clients(&mut self, index: usize) {
+        self.disks[index].stage = Stage::Serving;
+        self.disks[index].clear_fault();
+        self.publish();
+        let predecessor = self.roster.predecessor(&self.disks[index].label);
+        self.disks[index].send(&Order::Accept { predecessor });
+        if !std::mem::replace(&mut self.has_served, true) && self.phase != Phase::Stopping {
+            systemd::ready("serving");
+            welcome::show(&self.config.for_disk(index));
+        }
+    }
+
+    fn gather_metrics(&self, asker: usize, request: u64) {
+        let can_answer =
+            |index: &usize| *index != asker && self.disks[*index].takes_metrics() && !self.policy.is_late(*index);
+        let others: Vec<usize> = (0..self.disks.len()).filter(can_answer).collect();
+        if self.disks[asker].takes_metrics() {
+            let count = others.len();
+            self.disks[asker].send(&Order::ExpectMetrics { request, count });
+            for other in others {
+                self.disks[other].send(&Order::RenderMetrics { asker, request });
+            }
+        }
+    }
+
+    fn spawn(&mut self, index: usize) {
+        self.policy.heard(index);
+        if let Err(error) = self.disks[index].spawn(index, self.event_sender.clone()) {
+            self.fail_to_start(index, &error);
+        }
+    }
+
+    fn fail_to_start(&mut self, index: usize, error: &std::io::Error) {
+        let what = format!("its worker cannot be started: {error}");
+        let failure = Failure::new(what, "check the limits on processes, open files and memory");
+        self.end(index, Some(DiskFault::new(IdleCause::Failed, failure)));
+    }
+
+    fn directories(&self) -> Vec<Directory<'_>> {
+        self.disks.iter().map(Disk::directory).collect()
+    }
+
+    fn verdicts(&self) -> Vec<Verdict> {
+        judge(&self.directories(), self.config.allow_shared_disk)
+    }
+
+    /// Starts the members that wait, and dismisses the directories that are refused.
+    fn start_inspected(&mut self) {
+        let waiting = self.at_stage(Stage::Inspected);
+        if self.conclusion.is_some() || (waiting.is_empty() && self.phase != Phase::Inspecting) {
+            return;
+        }
+        let verdicts = self.verdicts();
+        if self.phase == Phase::Inspecting
+            && let Err(failure) = self.begin(&verdicts)
+        {
+            self.conclusion = Some(Err(failure));
+        }
+        if self.phase != Phase::Running {
+            return;
+        }
+        for index in waiting {
+            let disk = &self.disks[index];
+            match &verdicts[index] {
+                Verdict::New => {}
+                Verdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
+                Verdict::Member if disk.member().is_some_and(|id| self.removed.contains(&id)) => {
+                    self.end(index, Some(DiskFault::removed()));
+                }
+                Verdict::Member if self.policy.is_retired(index) => {
+                    self.end(index, Some(DiskFault::retired(disk.fault.as_ref())));
+                }
+                Verdict::Member => self.start(index, Entry::Member),
+            }
+        }
+    }
+
+    /// Leaves the first phase, once enough is known of the directories.
+    fn begin(&mut self, verdicts: &[Verdict]) -> Result<(), Failure> {
+        let is_complete = self.at_stage(Stage::Inspecting).is_empty();
+        let has_member = verdicts.contains(&Verdict::Member);
+        let is_removed = |verdict: &Verdict| matches!(verdict, Verdict::Idle(why) if why.cause == IdleCause::Removed);
+        if (has_member && (is_complete || self.policy.now() >= INSPECTION_TICKS)) || verdicts.iter().all(is_removed) {
+            self.phase = Phase::Running;
+        } else if is_complete {
+            check_start(&self.directories(), verdicts)?;
+            let begun = self.disks.iter().position(|disk| disk.has_begun_founding);
+            let entries = first_entries(&self.config.bootstrap, self.disks.len(), begun)?;
+            self.phase = Phase::Founding;
+            let members = u32::try_from(self.disks.len()).unwrap_or(u32::MAX);
+            if entries.contains(&Some(Entry::Found { members })) {
+                warn!(
+                    disks = members,
+                    "the data directories are empty, so they found a new, empty cluster. If you expected data here, stop \
+                     the server, and mount its disks or correct --data"
+                );
+            } else {
+                // A script that starts one machine after the other would wait for ever at the first.
+                systemd::ready("waiting for the other nodes, to found or join the cluster");
+            }
+            for (index, entry) in entries.into_iter().enumerate() {
+                entry.into_iter().for_each(|entry| self.start(index, entry));
+            }
+        }
+        Ok(())
+    }
+
+    fn ask_for_invitation(&self) {
+        if self.phase == Phase::Running && !self.at_stage(Stage::Inspected).is_empty() {
+            self.broadcast(&Order::Invite);
+        }
+    }
+
+    /// Starts the empty directories that wait.
+    fn admit(&mut self, invitation: &Invitation) {
+        let verdicts = self.verdicts();
+        for index in self.at_stage(Stage::Inspected) {
+            // It may be a member already, which the others need for the majority that sets the flag.
+            let inspection = self.disks[index].inspection.as_ref();
+            let has_begun = inspection.is_some_and(|found| found.content == Content::Founding);
+            match self.phase {
+                _ if verdicts[index] != Verdict::New => {}
+                Phase::Founding => self.start(index, Entry::Register(invitation.clone())),
+                Phase::Running if invitation.takes_disks || has_begun => {
+                    info!(
+                        disk = self.disks[index].label,
+                        "this disk is empty, and joins the cluster"
+                    );
+                    self.start(index, Entry::Spare(invitation.clone()));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn start(&mut self, index: usize, entry: Entry) {
+        let (disk, is_member) = (&mut self.disks[index], entry == Entry::Member);
+        if is_member && !self.has_had_member && disk.roster.generation > self.roster.generation {
+            self.roster = disk.roster.clone();
+        }
+        self.policy.heard(index);
+        self.policy.started(index, !is_member);
+        let sources = self.sources.clone();
+        match disk.start(
+            &StartOrder { sources, index, entry },
+            self.shared.each_ref().map(HeldPort::fd),
+        ) {
+            Ok(()) => disk.send(&Order::Idle(self.idle.clone())),
+            Err(error) => self.fail_to_start(index, &error),
+        }
+    }
+
+    /// Takes a directory's process away. `None`: it has ended in order.
+    fn end(&mut self, index: usize, fault: Option<DiskFault>) {
+        let disk = &mut self.disks[index];
+        disk.kill();
+        self.policy.ended(index, fault.as_ref().map(|fault| fault.cause));
+        let Some(fault) = fault else { return };
+        let failure = fault.failure_at(&disk.label);
+        match self.phase {
+            // Without an inspection the directory counts as hung, so no cluster is founded without it.
+            Phase::Inspecting => disk.inspection = None,
+            Phase::Founding => {
+                self.conclusion.get_or_insert(Err(failure));
+                return;
+            }
+            Phase::Stopping if !matches!(fault.cause, IdleCause::Full | IdleCause::Removed) => {
+                self.stop_failure.get_or_insert(failure.changes(Changes::Unknown));
+            }
+            Phase::Running | Phase::Stopping => {}
+        }
+        disk.set_fault(fault);
+    }
+
+    /// A launcher that has served outlives the failure of all its workers, as when a controller stalls.
+    fn conclude_if_done(&mut self) {
+        let is_busy = |disk: &Disk| disk.is_started() || disk.stage == Stage::Inspecting;
+        if self.conclusion.is_some() || self.disks.iter().any(is_busy) {
+            return;
+        }
+        let will_restart =
+            |disk: &Disk| disk.has_cause(IdleCause::Full) || (disk.stage == Stage::Idle && disk.fault.is_none());
+        self.conclusion = match self.phase {
+            Phase::Stopping => Some(self.stop_failure.take().map_or(Ok(Conclusion::Stopped), Err)),
+            Phase::Running if self.disks.iter().all(|disk| disk.has_cause(IdleCause::Removed)) => {
+                let was_drained = self.was_drained;
+                Some(Ok(Conclusion::Left { was_drained }))
+            }
+            Phase::Running if !self.has_served && !self.disks.iter().any(will_restart) => {
+                let mut members = self.disks.iter().filter(|disk| disk.member().is_some());
+                let failure = members.find_map(|disk| Some(disk.fault.as_ref()?.failure_at(&disk.label)));
+                failure.map(Err)
+            }
+            _ => None,
+        };
+    }
+
+    /// Brings the ports, and what the workers know of idle directories, up to date.
+    fn publish(&mut self) {
+        let is_served = self.disks.iter().any(|disk| disk.stage == Stage::Serving);
+        self.shared.iter_mut().for_each(|port| port.set_served(is_served));
+        self.disks.iter_mut().for_each(Disk::update_ports);
+        let idle: Vec<IdleDisk> = self
+            .disks
+            .iter()
+            .filter_map(|disk| disk.as_idle(&self.roster))
+            .collect();
+        if idle != self.idle {
+            self.broadcast(&Order::Idle(idle.clone()));
+            self.idle = idle;
+        }
+    }
+
+    fn broadcast(&self, order: &Order) {
+        self.disks.iter().for_each(|disk| disk.send(order));
+    }
+
+    fn at_stage(&self, stage: Stage) -> Vec<usize> {
+        (0..self.disks.len())
+            .filter(|index| self.disks[*index].stage == stage)
+            .collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! `holdfast worker`: the process that the launcher starts for one directory.
+//!
+//! It inspects the directory, reports what it holds, and waits. The launcher then ends it, or has it
+//! run an ordinary node. It never restarts by itself: it tells the launcher why it ends.
+
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_api::http::{IdleCause, WorkerConfig};
+use tokio::sync::{mpsc, watch};
+
+use crate::config::ServerConfig;
+use crate::failure::{Exit, Failure};
+use crate::launcher::channel::{Ending, Entry, Order};
+use crate::launcher::entry::worker_config;
+use crate::launcher::fault::DiskFault;
+use crate::launcher::link::LauncherLink;
+use crate::launcher::reporter::{NodeReporter, inspection_report};
+use crate::server::client_limits::ClientLimits;
+use crate::server::data_dir::DataDir;
+use crate::server::signals::Signals;
+use crate::server::worker::{Progress, Worker};
+use crate::server::{NodeOutcome, NodeSetup, logging, run_node, service};
+
+/// After this long an empty disk that is not admitted counts as idle, so that status shows it.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Returns only if no launcher has started this process.
+pub fn run(path: PathBuf) -> Result<(), Failure> {
+    let link = LauncherLink::open().map_err(|_| {
+        Failure::usage(
+            "only `holdfast server` can start a worker",
+            "run `holdfast server` with several directories in --data",
+        )
+    })?;
+    #[cfg(target_os = "linux")]
+    {
+        // The end of the channel would not end a worker that is stopped, or blocked in its inspection.
+        let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+        // Otherwise `ps` and `top` would show `exe`.
+        let _ = rustix::thread::set_name(c"holdfast");
+    }
+    let link = Arc::new(link);
+    link.send(&inspection_report(&path));
+    let ending = start(&link, &path).unwrap_or_else(failed);
+    link.end(ending)
+}
+
+fn start(link: &Arc<LauncherLink>, path: &Path) -> Result<Ending, Failure> {
+    let started = link.await_start();
+    let (order, sockets, orders) = started.map_err(|error| Failure::io("the launcher sent no order", &error))?;
+    let config = worker_config(&order.sources.resolve()?, order.index, &order.entry)?;
+    logging::name_disk(path, config.log_format);
+    logging::start(&config)?;
+    let (runtime, limits) = service::start_runtime(&config)?;
+    let ending = runtime.block_on(serve(link, &config, limits, &order.entry, sockets, orders));
+    // Dropping the runtime would wait for its blocked threads.
+    runtime.shutdown_background();
+    ending
+}
+
+async fn serve(
+    link: &Arc<LauncherLink>,
+    config: &ServerConfig,
+    limits: ClientLimits,
+    entry: &Entry,
+    [s3, rest, own_rest, node_port, gossip]: [OwnedFd; 5],
+    orders: mpsc::UnboundedReceiver<Order>,
+) -> Result<Ending, Failure> {
+    let (relay, mut signals) = Signals::from_launcher()?;
+    let listener = tokio::net::TcpListener::from_std(node_port.into());
+    let listener = Arc::new(listener.map_err(|error| Failure::io("the node port cannot be used", &error))?);
+    let data_dir = DataDir::open(&config.data)?;
+    let ((idle_sender, idle), (progress_sender, progress)) = (watch::channel(Vec::new()), mpsc::unbounded_channel());
+    let (port, hung_link) = (|socket| Arc::new(TcpListener::from(socket)), Arc::clone(link));
+    let worker = Worker {
+        gossip: gossip.into(),
+        frontends: WorkerConfig {
+            s3: port(s3),
+            rest: port(rest),
+            own_rest: port(own_rest),
+            siblings: link.clone(),
+        },
+        idle,
+        on_progress: Arc::new(move |step| match step {
+            Progress::Hung(failure) => hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into()))),
+            step => drop(progress_sender.send(step)),
+        }),
+    };
+    let setup = NodeSetup {
+        config,
+        limits,
+        data_dir: &data_dir,
+        worker: Some(&worker),
+    };
+    let mut reporter = NodeReporter::new(link, config, &data_dir, relay, idle_sender);
+    let node = std::pin::pin!(run_node(setup, listener, &mut signals));
+    // The reporter shares the task of the node, so the heartbeat stops if that task blocks.
+    let ending = tokio::select! {
+        outcome = node => ending_of(outcome, &data_dir),
+        fault = reporter.run(progress, orders) => Ending::Idle(fault),
+        fault = admission_timeout(&config.data), if matches!(entry, Entry::Spare(_)) => Ending::Idle(fault),
+    };
+    link.end(ending)
+}
+
+async fn admission_timeout(data: &Path) -> DiskFault {
+    tokio::time::sleep(ADMITTED_WITHIN).await;
+    if holdfast_node::identity::directory(data).exists() {
+        return std::future::pending().await;
+    }
+    DiskFault::not_admitted()
+}
+
+fn ending_of(outcome: Result<NodeOutcome, Failure>, data_dir: &DataDir) -> Ending {
+    match outcome {
+        Ok(NodeOutcome::Stopped) => Ending::Stopped,
+        Ok(NodeOutcome::Restart) => Ending::Restart,
+        Ok(NodeOutcome::Left { was_drained: true }) => Ending::Drained,
+        Ok(NodeOutcome::Left { was_drained: false }) => Ending::Idle(DiskFault::removed()),
+        Ok(NodeOutcome::DiskFull(cause)) => {
+            let failure = Failure::new(cause, "free some space on the disk");
+            Ending::Idle(DiskFault::new(IdleCause::Full, failure))
+        }
+        Err(_) if matches!(data_dir.is_at_its_path(), Ok(false)) => Ending::Idle(DiskFault::unmounted()),
+        Err(failure) => failed(failure),
+    }
+}
+
+fn failed(failure: Failure) -> Ending {
+    // A small file beside the store may be the first that finds no room. Its failure keeps only the error's text.
+    let no_space = std::io::Error::from(rustix::io::Errno::NOSPC).to_string();
+    let cause = if failure.what.contains(&no_space) {
+        IdleCause::Full
+    } else if failure.exit == Exit::Denied {
+        IdleCause::Refused
+    } else {
+        IdleCause::Failed
+    };
+    Ending::Idle(DiskFault::new(cause, failure))
+}

@@ -1,0 +1,47 @@
+//! What a node gets from the launcher that started it, and what it reports back (rule K4).
+
+use std::net::UdpSocket;
+use std::sync::Arc;
+
+use holdfast_api::frontends::OwnMetrics;
+use holdfast_api::http::{IdleDisk, WorkerConfig};
+use holdfast_node::founding::JoinToken;
+use holdfast_node::runtime::RunningNode;
+use holdfast_store::StoreFailure;
+use tokio::sync::{oneshot, watch};
+
+/// The link of a node to its launcher.
+pub struct Worker {
+    pub gossip: UdpSocket,
+    pub frontends: WorkerConfig,
+    /// The directories of this machine that have no worker.
+    pub idle: watch::Receiver<Vec<IdleDisk>>,
+    pub on_progress: Arc<dyn Fn(Progress) + Send + Sync>,
+}
+
+/// How far the node of a worker has come.
+pub enum Progress {
+    /// It founds a cluster, with which the other workers register by this token.
+    Founding(JoinToken),
+    /// Its store is open, and it talks to other members.
+    Running(RunningNode),
+    /// It accepts clients as soon as the sender is used.
+    Opening(OwnMetrics, oneshot::Sender<()>),
+    /// It accepts no more clients.
+    Closed,
+    /// Its disk hangs. Every thread of the runtime may be blocked, so the callback must end the process itself.
+    Hung(StoreFailure),
+}
+
+impl Worker {
+    pub fn report(&self, progress: Progress) {
+        (self.on_progress)(progress);
+    }
+
+    /// Waits until the launcher has stopped refusing clients, or it would close connections meant for this node.
+    pub async fn open(&self, metrics: OwnMetrics) {
+        let (opened, is_open) = oneshot::channel();
+        self.report(Progress::Opening(metrics, opened));
+        let _ = is_open.await;
+    }
+}
