@@ -154,6 +154,14 @@ export function sinceOf(one) {
   return isAgreed && isDated && one.since ? new Date(one.since) : null;
 }
 
+/** Why a directory has no running member, in a word or two. */
+export const IDLE_WORDS = {
+  failed: "failed", hung: "hangs", full: "full", not_mounted: "not mounted", refused: "refused", retired: "retired", removed: "removed", waiting: "waiting",
+};
+
+/** What is known of the disk of a member that has ended because of it. */
+export const idleOf = (one) => live.view?.idle_disks?.find((idle) => idle.member?.id === one.id);
+
 /** The state of a member: a level and a word. */
 export function stateOf(one) {
   if (one.role === "gone") return ["away", "gone"];
@@ -162,6 +170,7 @@ export function stateOf(one) {
   if (one.up && one.disk_full) return ["watch", "disk full"];
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
   if (one.up) return ["good", /spare|leaving/.test(one.role) ? one.role : "up"];
+  if (idleOf(one)) return ["alarm", IDLE_WORDS[idleOf(one).cause] ?? "idle"];
   if (one.state === "stopped") return ["alarm", "stopped"];
   if (one.state === "up" || one.state === "suspect") return ["alarm", "lost just now"];
   if (one.state === "unheard") return ["alarm", "not seen yet"];

@@ -43,7 +43,7 @@ export function open({ session, signOut }) {
     const entry = (title, kind, path) => ({ title, kind, act: () => go(path) });
     const found = [
       ...pagesOf(session).map(({ title, path }) => entry(title, "page", path)),
-      ...(live.view?.members || []).map((one) => entry(one.name, "node", paths.node(one.name))),
+      ...(live.view?.members || []).map((one) => entry(one.name, live.view.members_are_disks ? `disk of ${one.host}` : "node", paths.node(one.name))),
       entry("New bucket", "action", "/console/buckets?new=1"),
       { title: "Sign out", kind: "action", act: signOut },
     ];

@@ -1,9 +1,10 @@
 // Draws the ring. Each member has an outer arc, grouped by zone, as long as its share of the partitions.
 // The band within shows all partitions, and highlights those of a member or a key. Requests are
-// animated inside.
+// animated inside. Where members are disks, the arcs are also grouped by host, and the hosts have the labels.
 
 import { h, put, s } from "./dom.js";
-import { count, percent } from "./format.js";
+import { count, counted, percent } from "./format.js";
+import { byName, grouped, hostState, hostsOf } from "./hosts.js";
 import { lights } from "./lights.js";
 import { hints, live, stateOf } from "./live.js";
 import { go, paths } from "./router.js";
@@ -47,26 +48,48 @@ export function arcs(layout) {
   for (const list of layout.lists) for (const home of list.slice(0, HOMES)) held[home] += 1;
   const all = held.reduce((sum, part) => sum + part, 0) || 1;
   const members = layout.members.map((one, index) => ({ ...one, index, share: held[index] / all, holds: held[index] / layout.lists.length }));
-  members.sort((a, b) => a.zone.localeCompare(b.zone) || a.name.localeCompare(b.name, "en", { numeric: true }));
+  const hostOf = (one) => (layout.members_are_disks ? one.host : "");
+  members.sort((a, b) => a.zone.localeCompare(b.zone) || byName(hostOf(a), hostOf(b)) || byName(a.name, b.name));
   const zones = [...new Set(members.map((one) => one.zone))];
+  const hosts = layout.members_are_disks ? grouped(members, (one) => `${one.zone} ${one.host}`) : [];
   const gap = members.length > 1 ? Math.min(0.035, 0.6 / members.length) : 0;
   const zoneGap = zones.length > 1 ? Math.min(0.09, 1.2 / zones.length) : 0;
-  const room = 2 * Math.PI - gap * members.length - zoneGap * zones.length;
+  const hostGap = hosts.length > 1 ? Math.min(0.06, 0.6 / hosts.length) : 0;
+  const room = 2 * Math.PI - gap * members.length - zoneGap * zones.length - hostGap * hosts.length;
   let angle = 0;
-  let zone = null;
+  let last = null;
   for (const one of members) {
-    if (zone !== null && one.zone !== zone) angle += zoneGap;
-    zone = one.zone;
+    if (last && one.zone !== last.zone) angle += zoneGap;
+    if (last && (one.zone !== last.zone || hostOf(one) !== hostOf(last))) angle += hostGap;
+    last = one;
     one.from = angle;
     one.to = angle + Math.max(room * one.share, 0.004);
     angle = one.to + gap;
   }
-  return { members, zones };
+  return { members, zones, hosts };
+}
+
+/** A name outside the ring, with further lines of these classes. */
+function labelAt(angle, name, kinds) {
+  const anchor = Math.abs(Math.sin(angle)) < 0.25 ? "middle" : Math.sin(angle) > 0 ? "start" : "end";
+  const { x, y } = point(OUTER + 14, angle);
+  // Labels above the arc end at it, labels below begin at it, others are centred.
+  const line = (kind, ems, text) => s("tspan", { class: kind, x: fixed(x), dy: `${ems}em` }, text);
+  return s("text", { y: fixed(y), "text-anchor": anchor },
+    line(null, 0.6 - 0.65 * kinds.length * (1 + Math.cos(angle)), name), kinds.map((kind) => line(`quiet ${kind}`, 1.25)));
+}
+
+/** The bracket and the label around the disks of a host. */
+function hostMark(disks) {
+  const [from, to] = [disks[0].from, disks.at(-1).to];
+  return s("g", { class: "host-mark", "data-host": disks[0].host },
+    s("path", { class: "zone", d: stroke(from, to, OUTER + 5) }), labelAt((from + to) / 2, disks[0].host, ["state-word"]));
 }
 
 /** Creates the picture. Returns the element and functions to update it. */
 export function ring(layout, { onFocus }) {
-  const { members, zones } = arcs(layout);
+  const { members, zones, hosts } = arcs(layout);
+  const hostMarks = hosts.map(hostMark);
   const byIndex = new Map(members.map((one) => [one.index, one]));
   const byId = new Map(members.map((one) => [one.id, one]));
   const middle = (one) => (one.from + one.to) / 2;
@@ -87,14 +110,7 @@ export function ring(layout, { onFocus }) {
   };
 
   const arcOf = (one) => {
-    const angle = middle(one);
-    const anchor = Math.abs(Math.sin(angle)) < 0.25 ? "middle" : Math.sin(angle) > 0 ? "start" : "end";
-    const { x, y } = point(OUTER + 14, angle);
-    // Labels above the arc end at it, labels below begin at it, others are centred.
-    const line = (kind, ems) => s("tspan", { class: kind, x: fixed(x), dy: `${ems}em` });
-    const lines = [line(null, 0.6 - 1.3 * (1 + Math.cos(angle))), line("quiet state-word", 1.25), line("quiet held-word", 1.25)];
-    lines[0].textContent = one.name;
-    const label = s("text", { y: fixed(y), "text-anchor": anchor }, lines);
+    const label = labelAt(middle(one), one.name, ["state-word", "held-word"]);
     const group = s("a", {
       class: "node", "data-short": one.to - one.from < NAMED_MIN, href: paths.node(one.name), "aria-label": one.name,
       on: {
@@ -113,18 +129,20 @@ export function ring(layout, { onFocus }) {
     const [from, to] = [own[0].from, own.at(-1).to];
     const { x, y } = point(BAND - 28, (from + to) / 2);
     // If there is room, the labels of the nodes have the zone.
-    const isTold = zones.length <= 12 && own.some((one) => one.to - one.from < NAMED_MIN);
-    return [s("path", { class: "zone", d: stroke(from, to, OUTER + 5) }),
+    const isTold = zones.length <= 12 && (hosts.length > 0 || own.some((one) => one.to - one.from < NAMED_MIN));
+    return [s("path", { class: "zone", d: stroke(from, to, hosts.length ? BAND - 12 : OUTER + 5) }),
       isTold && s("text", { class: "quiet centre", x: fixed(x), y: fixed(y + 4) }, zone)];
   };
 
+  const parts = hosts.length
+    ? `${counted(new Set(members.map((one) => one.host)).size, "host")}, ${counted(members.length, "disk")}` : `${members.length} nodes`;
   const picture = s("svg", {
-    class: "ring", viewBox: "-330 -284 660 568", role: "group",
-    "aria-label": `The ring: ${members.length} nodes and ${count(layout.lists.length)} partitions. The table has the same data.`,
+    class: hosts.length ? "ring of-disks" : "ring", viewBox: "-330 -284 660 568", role: "group",
+    "aria-label": `The ring: ${parts} and ${count(layout.lists.length)} partitions. The table has the same data.`,
   },
   s("circle", { class: "band", r: BAND }), lit,
   zones.length > 1 && zones.map(zoneOf),
-  keyLayer, layer, members.map(arcOf), owed, pulse, under);
+  hostMarks, keyLayer, layer, members.map(arcOf), owed, pulse, under);
 
   let before = new Map();
   const shown = lights(layer, (from, to) => ends(from) && ends(to) && curve(ends(from), ends(to)));
@@ -149,6 +167,13 @@ export function ring(layout, { onFocus }) {
         const [second, third] = ["state", "held"].map((line) => group.querySelector(`.${line}-word`));
         second.textContent = [zones.length > 1 && own.zone, level === "good" ? percent(own.holds) : word].filter(Boolean).join(" · ");
         third.textContent = held ? `holds ${count(held)}` : "";
+      }
+      for (const host of hosts.length ? hostsOf(view) : []) {
+        const [level, words] = hostState(host);
+        for (const mark of hostMarks.filter((one) => one.dataset.host === host.name)) {
+          mark.dataset.level = level;
+          mark.querySelector(".state-word").textContent = level === "away" ? "maintenance" : words.replace(/ disks? up$/, " up");
+        }
       }
       before = beads(owed, byId, before, (from, to) => shown.homeward(byId.get(from).index, byId.get(to).index));
       const rates = Object.values(view.stats).map((stats) => stats.requests_per_s);

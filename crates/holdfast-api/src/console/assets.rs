@@ -39,6 +39,8 @@ files![
     "js/ownership.js",
     "js/spark.js",
     "js/ring.js",
+    "js/hosts.js",
+    "js/bays.js",
     "js/lights.js",
     "js/upload.js",
     "js/preview.js",

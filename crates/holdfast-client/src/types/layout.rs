@@ -17,14 +17,18 @@ pub struct LayoutStatus {
     pub epoch: u64,
     /// Sorted by name
     pub members: Vec<MemberShare>,
+    /// Whether each member is one disk of a host
+    pub members_are_disks: bool,
     /// Sorted by name
     pub buckets: Vec<BucketCopies>,
     pub progress: ChangeProgress,
     /// What each host sends at most, and receives at most. 0: no limit
     pub move_bytes_per_s: u64,
+    /// Whether that limit holds for each disk instead. It does where members are disks, until an operator sets one
+    pub throttle_per_disk: bool,
     /// The autopilot replaces a member that is dead for this long. 0: never
     pub replace_after_s: u64,
-    /// These two in words
+    /// Throttle and autopilot in words
     pub settings: String,
 }
 
@@ -37,6 +41,8 @@ pub struct MemberShare {
     /// `serving`, `spare`, `leaving` or `gone`
     pub role: Cow<'static, str>,
     pub zone: String,
+    /// The machine that it runs on
+    pub host: String,
     pub capacity_bytes: u64,
     pub up: bool,
     /// Address of its REST endpoint, if known
@@ -92,7 +98,8 @@ pub struct ChangeProgress {
     pub stuck: Option<String>,
 }
 
-/// A change of the layout. Members are given by name or id. All parts are made at once
+/// A change of the layout. Members are given by name or id. Except in `replace`, `host:NAME` stands for the members of
+/// a host. All parts are made at once
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -160,6 +167,8 @@ pub struct ChangePreview {
     pub summary: Vec<String>,
     pub warnings: Vec<String>,
     pub members: Vec<PreviewedMember>,
+    /// Whether each member is one disk of a host
+    pub members_are_disks: bool,
     pub buckets: Vec<PreviewedBucket>,
     pub moves: Vec<PlannedMove>,
     /// The sum of the moves
@@ -189,6 +198,8 @@ pub struct PreviewedMember {
     /// `serving`, `spare`, `leaving` or `gone`
     pub role: Cow<'static, str>,
     pub zone: String,
+    /// The machine that it runs on
+    pub host: String,
     pub capacity_bytes: u64,
     /// Whether its role, zone or capacity changes
     pub edited: bool,
@@ -232,12 +243,14 @@ pub struct PlannedMove {
     pub bytes: u64,
 }
 
-/// Any so many nodes, or else zones, may fail while all buckets serve. Members that are down have
+/// Any so many nodes, or else hosts, or else zones, may fail while all buckets serve. Members that are down have
 /// been subtracted
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FailureTolerance {
+    /// Members, which may be disks
     pub nodes: u64,
+    pub hosts: u64,
     pub zones: u64,
 }
 

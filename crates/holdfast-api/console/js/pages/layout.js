@@ -3,7 +3,8 @@
 import { get, send } from "../api.js";
 import { command, confirm, field, h, put, s, state, table } from "../dom.js";
 import { button, feedback } from "../form.js";
-import { bytes, when } from "../format.js";
+import { bytes, counted, when } from "../format.js";
+import { byName, grouped } from "../hosts.js";
 import { on } from "../live.js";
 import { problemSheet, say } from "../notice.js";
 
@@ -23,9 +24,27 @@ export async function show(main, { session, signal }) {
     const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
-    put(list, members("Members", now.members, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]));
+    put(list, now.members_are_disks ? hostTables() : memberTable("Members", now.members, "Member"));
     put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
     if (staged.size || copies.size) stage();
+  }
+
+  function memberTable(caption, all, noun) {
+    return members(caption, noun, all, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]);
+  }
+
+  /** A row for each host, and below them each host's disks. Those that may need a change are open. */
+  function hostTables() {
+    const hosts = grouped(now.members, (one) => one.host);
+    const hostState = ({ disks }) => {
+      const up = disks.filter((one) => one.up).length;
+      return state(up === disks.length ? "good" : "alarm", `${up} of ${counted(disks.length, "disk")} up`);
+    };
+    const rows = hosts.map((disks) => ({ ...summed(disks), id: `host:${disks[0].host}`, name: disks[0].host }));
+    const isOpen = (disks) => disks.some((one) => staged.has(one.id)) || new Set(disks.map((one) => one.role + one.up)).size > 1;
+    return [members("Hosts", "Host", rows, [["State"], ["Change"]], (host) => [hostState(host), menu(host)]),
+      hosts.map((disks) => h("details", { open: isOpen(disks) }, h("summary", {}, `The disks of ${disks[0].host}`),
+        memberTable(`Disks of ${disks[0].host}`, disks.toSorted((a, b) => byName(a.name, b.name)), "Disk")))];
   }
 
   function bucket({ name, copies: n, copies_before }) {
@@ -39,11 +58,12 @@ export async function show(main, { session, signal }) {
     })];
   }
 
-  function menu({ id, name, role, up, zone, capacity_bytes }) {
-    const spares = now.members.filter((one) => role === "serving" && one.role === "spare" && one.up);
+  /** The changes of a member, or of all `disks` of a host. */
+  function menu({ id, name, role, up, zone, capacity_bytes, disks }) {
+    const spares = now.members.filter((one) => !disks && role === "serving" && one.role === "spare" && one.up);
     const choices = [
       ["Keep"],
-      up && /spare|leaving/.test(role) && ["Add", "add", id],
+      up && /spare|leaving/.test(role) && [disks ? "Add its disks" : "Add", "add", id],
       up && /serving|spare/.test(role) && ["Drain", "drain", id],
       !up && role !== "gone" && ["Remove", "remove", id],
       ...spares.map((one) => [`Replace by ${one.name}`, "replace", { old: id, new: one.id }]),
@@ -55,8 +75,9 @@ export async function show(main, { session, signal }) {
     const set = choices.at(-1)[2];
     const input = (label, value, take, type) => field(label, h("input", { value, type, on: { change: ({ target }) => { take(target.value); stage(); } } }));
     const more = h("div", { hidden: staged.get(id)?.[1] !== "set" }, input("Zone", set.zone ?? zone, (text) => { set.zone = text; }),
-      input("GiB", Math.round((set.capacity_bytes ?? capacity_bytes) / 2 ** 30), (text) => { set.capacity_bytes = Math.round(text * 2 ** 30); }, "number"));
-    return [h("select", { "aria-label": `Change ${name}`, on: { change: ({ target }) => {
+      input(disks ? "GiB of each disk" : "GiB", Math.round((set.capacity_bytes ?? disks?.[0].capacity_bytes ?? capacity_bytes) / 2 ** 30),
+        (text) => { set.capacity_bytes = Math.round(text * 2 ** 30); }, "number"));
+    return [h("select", { "aria-label": `Change ${disks ? "host " : ""}${name}`, on: { change: ({ target }) => {
       const choice = choices[target.selectedIndex];
       staged.set(id, choice);
       more.hidden = choice[1] !== "set";
@@ -66,7 +87,7 @@ export async function show(main, { session, signal }) {
 
   function stagedChange() {
     let wanted;
-    for (const { id } of now.members) {
+    for (const id of new Set(now.members.flatMap((one) => [one.id, `host:${one.host}`]))) {
       const [, verb, what] = staged.get(id) || [];
       if (verb) ((wanted ??= {})[verb] ??= []).push(what);
     }
@@ -99,7 +120,8 @@ export async function show(main, { session, signal }) {
       plan.querySelector("form")?.remove();
       plan.append(confirm({ question: "Change the cluster as shown?", word: "apply", button: "Apply", refuse: "Not now", act }));
     };
-    return [members("After the change", preview.members, [["Sends", "num"], ["Receives", "num"], ["Free then", "num optional"]],
+    const rows = preview.members_are_disks ? grouped(preview.members, (one) => [one.host, one.edited, one.role, one.zone].join(" ")).map(summed) : preview.members;
+    return [members("After the change", preview.members_are_disks ? "Disks" : "Member", rows, [["Sends", "num"], ["Receives", "num"], ["Free then", "num optional"]],
       (one) => [one.sends_bytes, one.receives_bytes, one.free_bytes].map((size) => bytes(size || null))),
     h("ul", {}, preview.summary.map((line) => h("li", {}, line))), preview.warnings.map((line) => h("p", { class: "problem" }, line)),
     h("button", { class: "main", on: { click: ask } }, "Apply…")];
@@ -129,11 +151,22 @@ function joinSheet() {
     button("Make a join token", () => told.run(invite)), told.node, shown);
 }
 
+/** One row for several disks of a host. It is up if one of them is. */
+function summed(disks) {
+  const sums = ["capacity_bytes", "share", "share_before", "sends_bytes", "receives_bytes", "free_bytes"]
+    .map((figure) => [figure, disks.reduce((sum, one) => sum + (one[figure] ?? 0), 0)]);
+  const [role, zone] = ["role", "zone"].map((word) => [...new Set(disks.map((one) => one[word]))].join(", "));
+  const name = disks.length === 1 ? disks[0].name : `${disks.length} disks of ${disks[0].host}`;
+  return { ...Object.fromEntries(sums), name, role, zone, up: disks.some((one) => one.up), disks };
+}
+
 /** Each bar shows what a member keeps, and in another colour what it gains or gives away. */
-function members(caption, all, columns, cells) {
-  const most = Math.min(1, 2 * Math.max(...all.flatMap((one) => [one.share, one.share_before])));
+function members(caption, noun, all, columns, cells) {
+  const largest = Math.max(...all.flatMap((one) => [one.share, one.share_before]));
+  // A host that holds several copies of each object has more than 100 %.
+  const most = Math.max(largest, Math.min(1, 2 * largest)) || 1;
   const bar = (part, colour) => s("rect", { width: `${100 * part / most}%`, height: 12, rx: 2, fill: `var(--${colour})` });
-  return table(caption, [["Member"], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Holds a copy of"], ...columns], all.map((one) => {
+  return table(caption, [[noun], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Holds a copy of"], ...columns], all.map((one) => {
     const both = [one.share_before, one.share];
     return [one.name, one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
       [...new Set(both.map((part) => `${Math.round(part * 100)} %`))].join(" → "),

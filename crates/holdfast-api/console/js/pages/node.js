@@ -3,7 +3,8 @@
 import { get, send } from "../api.js";
 import { empty, facts, h, put, state, table } from "../dom.js";
 import { bytes, count, counted, ms, percent, rate, span, when } from "../format.js";
-import { hints, live, member, on, stateOf } from "../live.js";
+import { grouped, hostPath, idleNote, maintenanceButton, patch } from "../hosts.js";
+import { hints, idleOf, live, member, on, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
 import { paths } from "../router.js";
 import { spark } from "../spark.js";
@@ -23,17 +24,17 @@ const GAUGES = [
 export function show(main, { name, session, signal }) {
   const title = h("span", {});
   const gauges = h("div", { class: "gauges" });
-  const about = h("div");
+  const [about, idle, aboutTitle] = [h("div"), h("div"), h("h2", {}, "About this node")];
   const held = h("div");
   const links = h("div");
   const upkeep = h("div", { class: "after" });
   const acts = h("div", { class: "row push" });
   put(main,
     h("div", { class: "head" }, h("h1", {}, h("a", { href: "/console/nodes" }, "Nodes"), " / ", name), title, acts),
-    h("div", { class: "stack" },
+    idle, h("div", { class: "stack" },
       h("section", { class: "sheet" }, gauges),
       h("div", { class: "two" },
-        h("section", { class: "sheet" }, h("h2", {}, "About this node"), about),
+        h("section", { class: "sheet" }, aboutTitle, about),
         h("div", {},
           h("section", { class: "sheet" }, h("h2", {}, "Waiting writes"), held),
           h("section", { class: "sheet" }, h("h2", {}, "Connections"), links), upkeep))));
@@ -53,15 +54,19 @@ export function show(main, { name, session, signal }) {
     }
     const [level, word] = stateOf(one);
     put(title, state(level, word));
+    patch(idle, idleOf(one) ? h("div", { class: "new" }, idleNote(idleOf(one))) : h("div"));
+    if (live.view.members_are_disks) aboutTitle.textContent = "About this disk";
     put(gauges, gaugesOf(one));
     put(about, aboutOf(one));
     put(held, heldOf(one));
-    const acting = `${one.maintenance} ${one.self}`;
+    const acting = `${one.maintenance} ${one.self} ${disksBeside(one).map((other) => other.maintenance)}`;
     if (acting !== shownActs) {
       shownActs = acting;
       put(acts, actsOf(one, session));
       if (session.manages_keys && live.view.role === "node" && !upkeep.firstChild) {
-        put(upkeep, one.self ? upkeepSheet(one.name, signal) : h("p", { class: "dim" }, "To repair this node or free its space, open ",
+        // On the port that the disks of a host share, the next request may reach another disk.
+        const isOwn = one.self && (!live.view.members_are_disks || URL.parse(one.rest)?.port === location.port);
+        put(upkeep, isOwn ? upkeepSheet(one.name, signal) : h("p", { class: "dim" }, "To repair this node or free its space, open ",
           h("a", { href: `${one.rest}/console/nodes/${encodeURIComponent(one.name)}` }, "its own console"), "."));
       }
     }
@@ -82,12 +87,15 @@ export function show(main, { name, session, signal }) {
   signal.addEventListener("abort", () => clearInterval(timer));
 }
 
+/** The other disks of a member's host. */
+const disksBeside = (one) => live.view.members.filter((other) => live.view.members_are_disks && other.host === one.host && other !== one);
+
 function gaugesOf(one) {
   const stats = live.view.stats[one.id];
   const history = live.history.get(one.id) || [];
   if (!stats && !history.length) {
     return empty(one.up ? "Waiting for statistics." : `No statistics: ${one.name} is ${stateOf(one)[1]}.`,
-      !one.up && h("p", {}, "Start it again. Writes that wait for it are then delivered automatically."));
+      !one.up && !idleOf(one) && h("p", {}, "Start it again. Writes that wait for it are then delivered automatically."));
   }
   return GAUGES.map(([name, label, shown]) => h("div", { class: "gauge" }, h("span", { class: "dim small" }, label),
     h("b", {}, shown(stats?.[name])), spark(history, name, `${label}, lately`)));
@@ -101,11 +109,14 @@ function aboutOf(one) {
     : "–";
   const own = one.self ? live.view.checked : null;
   const scrub = own?.scrub;
+  const path = one.path ?? idleOf(one)?.path;
   const ahead = one.self ? (live.view.clock_off_ms ?? 0) : one.clock_ahead_ms;
   return facts([
     ["Id", h("code", {}, one.id)],
     ["Version", one.version],
     ["Zone", one.zone],
+    ["Host", live.view.members_are_disks ? h("a", { href: hostPath(one.host) }, one.host) : null],
+    ["Path", live.view.members_are_disks && path ? h("code", {}, path) : null],
     ["Node address", h("code", {}, one.address)],
     ["S3", h("code", {}, one.s3)],
     ["REST and console", h("a", { href: `${one.rest}/console/nodes/${encodeURIComponent(one.name)}` }, one.rest)],
@@ -134,15 +145,29 @@ function heldOf(one) {
 }
 
 function linksOf(stats, one) {
-  const told = stats.links.filter((link) => one?.self || link.member.id === one?.id);
-  const from = one?.self ? "From here" : `From ${stats.node.name}`;
+  const isOwn = stats.node.id === one?.id;
+  const told = stats.links.filter((link) => isOwn || link.member.id === one?.id);
+  const from = isOwn ? "From here" : `From ${stats.node.name}`;
   if (!told.length) return h("p", { class: "dim" }, "There are no other nodes.");
   return [h("p", { class: "dim small" }, `${from}. Round trips are measured every few seconds.`),
-    table("Connections", [["To"], ["Connection"], ["Round trip", "num"], ["Sent", "num"], ["Received", "num"]], told.map((link) => [
-      h("a", { href: paths.node(link.member.name) }, link.member.name),
-      link.up ? state("good", "open") : state("alarm", "closed"),
-      link.up && link.round_trip_us ? ms(link.round_trip_us / 1000) : "–", bytes(link.sent_bytes), bytes(link.received_bytes),
-    ]))];
+    table("Connections", [["To"], ["Connection"], ["Round trip", "num"], ["Sent", "num"], ["Received", "num"]],
+      live.view.members_are_disks && isOwn ? grouped(told, (link) => member(link.member.id)?.host ?? "").map(hostLinkRow) : told.map(linkRow))];
+}
+
+const linkRow = (link) => [
+  h("a", { href: paths.node(link.member.name) }, link.member.name),
+  link.up ? state("good", "open") : state("alarm", "closed"),
+  link.up && link.round_trip_us ? ms(link.round_trip_us / 1000) : "–", bytes(link.sent_bytes), bytes(link.received_bytes),
+];
+
+/** The connections to the disks of one host, with their slowest round trip. */
+function hostLinkRow(links) {
+  const [host, open] = [member(links[0].member.id)?.host, links.filter((link) => link.up)];
+  const sum = (figure) => bytes(links.reduce((all, link) => all + link[figure], 0));
+  const slowest = Math.max(0, ...open.map((link) => link.round_trip_us ?? 0));
+  return [host ? h("a", { href: hostPath(host) }, `host ${host}`) : "former members",
+    state(open.length === links.length ? "good" : "alarm", `${open.length} of ${links.length} open`),
+    ms(slowest / 1000 || null), sum("sent_bytes"), sum("received_bytes")];
 }
 
 function actsOf(one, session) {
@@ -156,5 +181,7 @@ function actsOf(one, session) {
       sayProblem(problem);
     }
   };
-  return h("button", { type: "button", on: { click: () => maintain(!one.maintenance) } }, one.maintenance ? "End maintenance" : "Start maintenance");
+  const hasOthers = disksBeside(one).length > 0;
+  const label = `${one.maintenance ? "End" : "Start"} maintenance${hasOthers ? " of this disk" : ""}`;
+  return [h("button", { type: "button", on: { click: () => maintain(!one.maintenance) } }, label), hasOthers && maintenanceButton(one.host)];
 }

@@ -1,20 +1,29 @@
-// All nodes.
+// All nodes, or all hosts with their disks.
 
+import { bays } from "../bays.js";
 import { h, put, state, table } from "../dom.js";
 import { bytes, count, ms, rate, span } from "../format.js";
+import { patch } from "../hosts.js";
 import { hints, live, on, sinceOf, stateOf } from "../live.js";
 import { paths } from "../router.js";
 import { spark } from "../spark.js";
 
-export function show(main, { signal }) {
-  const sheet = h("div", { class: "sheet" });
+export function show(main, { query, session, signal }) {
+  const [sheet, hosts, rows] = [h("div", { class: "sheet" }), h("div"), h("div")];
+  const figures = h("details", { class: "sheet after", on: { toggle: () => update() } }, h("summary", {}, "The figures of each disk"), rows);
   const backup = h("p", { class: "dim" });
-  put(main, h("div", { class: "head" }, h("h1", {}, "Nodes"),
-    h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.")), sheet, backup);
+  const lead = h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.");
+  put(main, h("div", { class: "head" }, h("h1", {}, "Nodes"), lead), sheet, backup);
   const update = () => {
     if (!live.view) return;
-    put(sheet, listed(live.view));
     backup.textContent = live.view.backup?.message ?? "";
+    if (!live.view.members_are_disks) return void put(sheet, listed(live.view));
+    patch(hosts, bays(live.view, session.manages_keys));
+    put(rows, figures.open && listed(live.view));
+    if (hosts.isConnected) return;
+    lead.remove();
+    sheet.replaceWith(hosts, figures);
+    [...hosts.querySelectorAll(".host")].find((host) => host.dataset.host === query.get("host"))?.scrollIntoView();
   };
   on("view", update, signal);
   update();
@@ -22,7 +31,7 @@ export function show(main, { signal }) {
 
 function listed(view) {
   const owed = hints();
-  const columns = [["Node"], ["State"], ["Zone", "optional"], ["Requests/s", "num"], ["Last minutes", "optional"], ["p50", "num"], ["p99", "num"],
+  const columns = [[view.members_are_disks ? "Disk" : "Node"], ["State"], ["Zone", "optional"], ["Requests/s", "num"], ["Last minutes", "optional"], ["p50", "num"], ["p99", "num"],
     ["File system", "num"], ["Memory", "num optional"], ["Writes held", "num"], ["Writes owed", "num"]];
   return table("Nodes", columns, view.members.map((one) => {
     const stats = view.stats[one.id];

@@ -5,6 +5,8 @@ import { get } from "../api.js";
 import { dayChart, storedChart, sums } from "../charts.js";
 import { empty, h, meter, put, skeleton, table } from "../dom.js";
 import { bytes, clock, count, counted } from "../format.js";
+import { hostsSheet, patch, viewOfDisks } from "../hosts.js";
+import { on } from "../live.js";
 import { problemSheet } from "../notice.js";
 import { paths } from "../router.js";
 import { poll, topSheet } from "../top.js";
@@ -37,8 +39,14 @@ const SOON_DAYS = 30;
  * @param {{ query: URLSearchParams, signal: AbortSignal }} here
  */
 export function show(main, { query, signal }) {
-  const [trouble, upper, lower] = [h("div"), h("div", { class: "overview" }, skeleton()), h("div")];
-  put(main, h("div", { class: "head" }, h("h1", {}, "Overview")), h("div", { class: "overview" }, trouble, upper, topSheet(query, signal), lower));
+  const [trouble, hosts, upper, lower] = [h("div"), h("div"), h("div", { class: "overview" }, skeleton()), h("div")];
+  put(main, h("div", { class: "head" }, h("h1", {}, "Overview")), h("div", { class: "overview" }, trouble, hosts, upper, topSheet(query, signal), lower));
+  const showHosts = () => {
+    const view = viewOfDisks();
+    if (view) patch(hosts, hostsSheet(view));
+  };
+  on("view", showHosts, signal);
+  showHosts();
   const refresh = async () => {
     try {
       /** @type {Overview} */

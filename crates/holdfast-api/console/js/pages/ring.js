@@ -16,7 +16,7 @@ export async function show(main, { query, signal }) {
   const focused = h("p", { class: "dim small", "aria-live": "polite" });
   const drawn = ring(layout, { onFocus: (one) => {
     focused.textContent = one
-      ? `${one.name}${one.zone ? ` in ${one.zone}` : ""} holds a copy of ${percent(one.holds)} of the data. Bright: where it is asked first.`
+      ? `${one.name}${layout.members_are_disks ? ` on host ${one.host}` : ""}${one.zone ? ` in ${one.zone}` : ""} holds a copy of ${percent(one.holds)} of the data. Bright: where it is asked first.`
       : "";
   } });
   const asTable = h("div", { class: "sheet" });
@@ -77,9 +77,9 @@ function line(request, names) {
 }
 
 function tableOf(layout) {
-  const columns = [["Node"], ["State"], ["Zone", "optional"], ["Holds a copy of", "num optional"], ["Requests/s", "num"], ["Holds for others"]];
+  const columns = [...(layout.members_are_disks ? [["Disk"], ["Host"]] : [["Node"]]), ["State"], ["Zone", "optional"], ["Holds a copy of", "num optional"], ["Requests/s", "num"], ["Holds for others"]];
   return table("Members of the ring", columns, ringTable(layout, live.view).map(({ one, level, word, stats, held }) => [
-    h("a", { href: paths.node(one.name) }, one.name), state(level, word), one.zone || "–", percent(one.holds),
+    h("a", { href: paths.node(one.name) }, one.name), ...(layout.members_are_disks ? [one.host] : []), state(level, word), one.zone || "–", percent(one.holds),
     rate(stats?.requests_per_s), held || "–",
   ]));
 }

@@ -26,6 +26,8 @@ pub(crate) struct Layout {
     partition_bits: u8,
     /// All members, sorted by id
     members: Vec<LayoutMember>,
+    /// Whether each member is one disk of a host
+    members_are_disks: bool,
     /// For each partition, the first four serving members of its list, as indexes into `members`
     lists: Vec<Vec<u16>>,
 }
@@ -39,6 +41,8 @@ struct LayoutMember {
     name: Option<String>,
     /// Failure zone. Replicas are placed in different zones
     zone: Option<String>,
+    /// The machine that it runs on
+    host: Option<String>,
     /// Bytes that it offers to store
     capacity_bytes: Option<u64>,
 }
@@ -81,6 +85,7 @@ pub(crate) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
             id: id.to_string(),
             name: known.map(|member| member.name.clone()),
             zone: known.map(|member| member.zone.clone()),
+            host: layout.member(*id).map(|member| member.host.clone()),
             capacity_bytes: known.map(|member| member.capacity_bytes),
         }
     });
@@ -89,6 +94,7 @@ pub(crate) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
         epoch: ring.epoch,
         partition_bits: ring.partition_bits,
         members: members.collect(),
+        members_are_disks: layout.settings().members_are_disks,
         lists: ring.lists,
     });
     Ok::<Response, Problem>((cached, response).into_response())

@@ -1,17 +1,17 @@
-//! Shows the members of the cluster, and marks one as in maintenance.
+//! Shows the members of the cluster, and marks a member or a host as in maintenance.
 
 use axum::extract::{Path, State};
 use holdfast_client::types::cluster::{ClusterJson, MaintenanceState};
 use holdfast_client::types::status::Success;
 use holdfast_objects::access::Caller;
-use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::json::{NodeNames, SortedJson};
-use crate::problem::{ApiResult, Problem};
+use crate::problem::ApiResult;
 use crate::rest::problem_responses::NoSuchMember;
 use crate::rest::{App, By, RestState};
+use crate::status::layout_change::{NamedMembers, members_named, one_disk_warning};
 use crate::status::view_json::cluster_json;
 
 /// Get the state of the cluster
@@ -31,7 +31,7 @@ pub(crate) async fn view(State(app): App) -> SortedJson<ClusterJson> {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct MemberPath {
-    /// Name or id of the member
+    /// Name or id of the member, or `host:NAME` for all members of a host
     #[param(example = "node-2")]
     member: String,
 }
@@ -67,27 +67,25 @@ pub(crate) async fn end_maintenance(
     set_maintenance_of(&app, &by, &member, false)
 }
 
-/// Sets or ends maintenance for a member, given by name or id.
+/// Sets or ends maintenance for a member, or for all members of a host.
 fn set_maintenance_of(app: &RestState, by: &Caller, member: &str, on: bool) -> ApiResult<SortedJson<MaintenanceState>> {
     by.require_key_manager()?;
     let node = app.backend.require_node("control over maintenance")?;
-    let view = app.backend.server.view();
-    let named = view
-        .members
-        .iter()
-        .find(|known| known.name == member || known.id.to_string() == member);
-    let known = named.ok_or_else(|| {
-        Problem::new(
-            StatusCode::NOT_FOUND,
-            "no_such_member",
-            "the member does not exist",
-            "GET /v1/cluster lists all members",
-        )
-    })?;
-    node.set_maintenance(known.id, on);
+    let layout = node.layout();
+    let (members, warning) = match members_named(&layout, member)? {
+        NamedMembers::One(member) => (vec![member], one_disk_warning(&layout, member)),
+        NamedMembers::Host(members) => (members, None),
+    };
+    let ids: Vec<_> = members.iter().map(|member| member.id).collect();
+    for id in &ids {
+        node.set_maintenance(*id, on);
+    }
+    let names = NodeNames::of(&app.backend);
     Ok(SortedJson(MaintenanceState {
         status: Success::Success,
-        member: NodeNames::of(&app.backend).node(known.id),
+        member: names.node(ids[0]),
+        members: names.nodes(&ids),
         maintenance: on,
+        warning,
     }))
 }

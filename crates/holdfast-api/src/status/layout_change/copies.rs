@@ -7,7 +7,8 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::bucket::BucketSettings;
 
 use super::PlannedChange;
-use super::tolerance::{tolerance_text, tolerances};
+use super::failure_sentence::tolerance_text;
+use super::tolerance::tolerances;
 use crate::status::health::all_nodes_needed;
 use crate::status::wording::{bytes_text, copies_text};
 
@@ -54,8 +55,13 @@ impl PlannedChange<'_> {
         }
         if has < usize::from(new.n) {
             warnings.push(format!(
-                "Its objects will have only {} until you add nodes.",
-                copies_text(has)
+                "Its objects will have only {} until you add {}.",
+                copies_text(has),
+                if self.next.settings().members_are_disks {
+                    "disks"
+                } else {
+                    "nodes"
+                }
             ));
         }
         warnings.extend(all_nodes_needed(new, self.next.serving().count()));
@@ -76,7 +82,7 @@ impl PlannedChange<'_> {
     }
 }
 
-pub(super) fn bucket_summary(bucket: &PreviewedBucket) -> Vec<String> {
+pub(super) fn bucket_summary(layout: &Layout, bucket: &PreviewedBucket) -> Vec<String> {
     let (name, copies) = (&bucket.name, copies_text(bucket.copies.into()));
     if bucket.copies == bucket.copies_before {
         return vec![format!("Bucket {name} keeps {copies}.")];
@@ -92,7 +98,7 @@ pub(super) fn bucket_summary(bucket: &PreviewedBucket) -> Vec<String> {
             "Its reads and writes will need the majority, {} of {}. For this bucket, {}.",
             bucket.w,
             bucket.copies,
-            tolerance_text(bucket.tolerates_afterwards)
+            tolerance_text(layout, bucket.tolerates_afterwards)
         ),
     ]
 }

@@ -1,8 +1,11 @@
 //! A change of the layout as an operator sees it: the request, its preview, and why it is refused.
-//! `copies`, `tolerance` and `traffic` compute parts of the preview. All functions here are pure. The core
-//! decides what is safe, and `health/moves.rs` reports the progress.
+//! `copies`, `tolerance` and `traffic` compute parts of the preview, and `failure_sentence` also serves the status.
+//! `hosts` resolves names. All functions here are pure. The core decides what is safe, and `health/moves.rs` reports
+//! the progress.
 
 mod copies;
+mod failure_sentence;
+mod hosts;
 mod preview;
 mod refusal;
 mod request;
@@ -19,9 +22,11 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
-use super::wording::{bytes_text, duration_text, join_names};
+use super::wording::{bytes_text, duration_text};
 
 pub(crate) use copies::settings_in;
+pub(crate) use failure_sentence::failure_sentence;
+pub(crate) use hosts::{NamedMembers, member_names, members_named, one_disk_warning};
 pub(crate) use preview::{PlannedChange, require_room};
 pub(crate) use refusal::explain_refusal;
 pub(crate) use request::{pin_request, resolve_request};
@@ -52,7 +57,11 @@ pub(crate) fn stamp_text(stamp: LayoutStamp) -> String {
 pub(crate) fn settings_text(settings: LayoutSettings) -> String {
     let throttle = match settings.move_bytes_per_s {
         0 => "Data move without a limit.".to_owned(),
-        rate => format!("Each host sends and receives at most {}/s.", bytes_text(rate)),
+        rate => format!(
+            "Each {} sends and receives at most {}/s.",
+            throttled_unit(settings),
+            bytes_text(rate)
+        ),
     };
     match settings.replace_after_ms {
         0 => format!("{throttle} The autopilot is off."),
@@ -63,13 +72,13 @@ pub(crate) fn settings_text(settings: LayoutSettings) -> String {
     }
 }
 
-pub(crate) fn member_names(layout: &Layout, nodes: impl IntoIterator<Item = NodeId>) -> String {
-    let name = |node| {
-        layout
-            .member(node)
-            .map_or("an unknown member", |member| member.name.as_str())
-    };
-    join_names(&nodes.into_iter().map(name).collect::<Vec<_>>())
+/// What the throttle applies to (rule K5).
+const fn throttled_unit(settings: LayoutSettings) -> &'static str {
+    if settings.is_throttle_per_member {
+        "disk"
+    } else {
+        "host"
+    }
 }
 
 /// The usage history is left out. Nobody has asked for it, so its copies must cause no finding and no warning.

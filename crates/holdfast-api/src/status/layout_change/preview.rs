@@ -11,8 +11,11 @@ use holdfast_store::DiskBytes;
 use http::StatusCode;
 
 use super::copies::bucket_summary;
-use super::tolerance::{tolerance_text, tolerances};
-use super::{NamedBucket, largest_n, member_names, partition_counts, role_name, settings_text};
+use super::failure_sentence::{loss_sentences, tolerance_text};
+use super::tolerance::{group_sizes, tolerances};
+use super::{
+    NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
+};
 use crate::problem::{ApiResult, Problem};
 use crate::status::health::MemberHealth;
 use crate::status::wording::{bytes_text, copies_text, counted, duration_text, join_names};
@@ -69,6 +72,7 @@ impl PlannedChange<'_> {
         let mut preview = ChangePreview {
             partitions_without_copy,
             partitions_outdated,
+            members_are_disks: self.next.settings().members_are_disks,
             summary: Vec::new(),
             warnings: Vec::new(),
             bytes: moves.iter().map(|planned| planned.bytes).sum(),
@@ -92,6 +96,7 @@ impl PlannedChange<'_> {
             self.removal_warnings(&preview),
             Vec::from_iter(self.lock_warning()),
             self.warnings(&preview),
+            self.host_warnings(),
         ]
         .concat();
         preview
@@ -110,6 +115,7 @@ impl PlannedChange<'_> {
             name: old.name.clone(),
             role: role_name(role.unwrap_or(MemberRole::Gone)).into(),
             zone: new.zone.clone(),
+            host: new.host.clone(),
             capacity_bytes: new.capacity_bytes,
             edited: new != old || role != self.before.role(old.id),
             share_before,
@@ -164,7 +170,12 @@ impl PlannedChange<'_> {
         if self.change.edits.iter().all(is_setting) {
             return lines;
         }
-        lines.extend(preview.buckets.iter().flat_map(bucket_summary));
+        lines.extend(
+            preview
+                .buckets
+                .iter()
+                .flat_map(|bucket| bucket_summary(self.next, bucket)),
+        );
         let bytes = bytes_text(preview.bytes);
         lines.push(match preview.duration_s {
             _ if preview.moves.is_empty() => "No member gets new data.".to_owned(),
@@ -173,18 +184,73 @@ impl PlannedChange<'_> {
             }
             None => format!("About {bytes} will move, without a throttle."),
             Some(seconds) => format!(
-                "About {bytes} will move. That takes at least {} at {}/s for each host.",
+                "About {bytes} will move. That takes at least {} at {}/s for each {}.",
                 duration_text(seconds.max(1).saturating_mul(1_000)),
-                bytes_text(self.next.settings().move_bytes_per_s)
+                bytes_text(self.next.settings().move_bytes_per_s),
+                throttled_unit(self.next.settings())
             ),
         });
         lines.push(format!(
-            "The fullest member will hold {:.2} times its share by capacity.",
+            "The fullest {} will hold {:.2} times its share by capacity.",
+            if preview.members_are_disks { "disk" } else { "member" },
             preview.balance
         ));
-        lines.push(format!("Meanwhile {}.", tolerance_text(preview.tolerates_meanwhile)));
-        lines.push(format!("Afterwards {}.", tolerance_text(preview.tolerates_afterwards)));
+        let [meanwhile, afterwards] = [preview.tolerates_meanwhile, preview.tolerates_afterwards]
+            .map(|figures| tolerance_text(self.next, figures));
+        lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
+        if preview.members_are_disks {
+            lines.extend(loss_sentences(self.next, self.buckets, self.up));
+            // If the change makes it worse, this is a warning instead.
+            lines.extend(self.shared_hosts_text().filter(|_| !self.loses_hosts()));
+        }
         lines
+    }
+
+    /// The fewest hosts on which the copies of an object lie, in the buckets with the most copies.
+    fn fewest_hosts(&self, layout: &Layout) -> usize {
+        let [_, n] = largest_n(self.next, self.buckets);
+        let hosts = |partition| {
+            let homes = layout.new_homes(partition, n).iter();
+            group_sizes(homes.filter_map(|home| layout.member(*home)), |home| &home.host).len()
+        };
+        layout.partitions().map(hosts).min().unwrap_or(0)
+    }
+
+    fn loses_hosts(&self) -> bool {
+        self.fewest_hosts(self.next) < self.fewest_hosts(self.before)
+    }
+
+    fn shared_hosts_text(&self) -> Option<String> {
+        let copies = self.next.homes_count(largest_n(self.next, self.buckets)[1]);
+        let hosts = self.fewest_hosts(self.next);
+        (hosts < copies).then(|| {
+            format!(
+                "Copies will share a host: the {copies} copies of an object may lie on only {}.",
+                counted(hosts as u64, "host", "hosts")
+            )
+        })
+    }
+
+    fn host_warnings(&self) -> Vec<String> {
+        if !self.next.settings().members_are_disks {
+            return Vec::new();
+        }
+        let edited: BTreeSet<NodeId> = (self.change.edits.iter())
+            .filter_map(|edit| match edit {
+                LayoutEdit::Add(node) | LayoutEdit::Drain(node) | LayoutEdit::Remove(node) => Some(*node),
+                LayoutEdit::Update(member) => Some(member.id),
+                _ => None,
+            })
+            .collect();
+        let edited: Vec<&Member> = edited.iter().filter_map(|node| self.before.member(*node)).collect();
+        let is_alone = |member: &&&Member| edited.iter().filter(|other| other.host == member.host).count() == 1;
+        // A replacement can only mean one disk.
+        let replaces = (self.change.edits.iter()).any(|edit| matches!(edit, LayoutEdit::Replace { .. }));
+        let single = edited.iter().filter(is_alone).filter(|_| !replaces);
+        single
+            .filter_map(|member| one_disk_warning(self.before, member))
+            .chain(self.shared_hosts_text().filter(|_| self.loses_hosts()))
+            .collect()
     }
 
     fn removal_warnings(&self, preview: &ChangePreview) -> Vec<String> {
@@ -272,13 +338,13 @@ impl PlannedChange<'_> {
         if !down.is_empty() && self.next.is_joint() {
             warnings.push(format!("The change may have to wait for what is down: {down}."));
         }
-        warnings.extend(
-            preview
-                .members
-                .iter()
-                .filter(|member| !member.fits)
-                .map(|member| format!("The disk of {} may fill up.", member.name)),
-        );
+        let full = preview.members.iter().filter(|member| !member.fits);
+        let full: Vec<&str> = full.map(|member| member.name.as_str()).collect();
+        if preview.members_are_disks && full.len() > 1 {
+            warnings.push(format!("The disks {} may fill up.", join_names(&full)));
+        } else {
+            warnings.extend(full.iter().map(|name| format!("The disk of {name} may fill up.")));
+        }
         if self.is_moving && !self.before.is_joint() && self.next.is_joint() {
             warnings.push("An earlier change is not finished. Its bytes come on top of these.".to_owned());
         }

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::layout::{ChangeRequest, MemberReplacement, MemberUpdate};
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, N_ALL};
+use holdfast_core::layout::{
+    Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL,
+};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::NodeId;
 use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
-use super::refusal::{explain_refusal, no_such_bucket, no_such_member};
-use super::{NamedBucket, member_names, stamp_text};
+use super::refusal::{explain_refusal, no_such_bucket};
+use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::problem::{ApiResult, Problem};
 use crate::status::wording::copies_text;
 
@@ -90,10 +92,16 @@ pub(crate) fn resolve_request(
 }
 
 fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ApiResult<Vec<LayoutEdit>> {
-    let ids = |names: &[String]| -> ApiResult<BTreeSet<NodeId>> {
-        names.iter().map(|name| Ok(find(layout, name)?.id)).collect()
+    use MemberRole::{Gone, Leaving, Serving, Spare};
+    let ids = |names: &[String], roles: &[MemberRole]| -> ApiResult<BTreeSet<NodeId>> {
+        let mut ids = BTreeSet::new();
+        for name in names {
+            ids.extend(find_all(layout, name, roles)?.iter().map(|member| member.id));
+        }
+        Ok(ids)
     };
-    let (removed, mut leaving) = (ids(&request.remove)?, ids(&request.drain)?);
+    let removed = ids(&request.remove, &[Serving, Spare, Leaving, Gone])?;
+    let mut leaving = ids(&request.drain, &[Serving, Spare])?;
     let mut edits = Vec::from_iter(request.cancel.then_some(LayoutEdit::Cancel));
     edits.extend(leaving.iter().copied().map(LayoutEdit::Drain));
     edits.extend(removed.iter().copied().map(LayoutEdit::Remove));
@@ -119,12 +127,11 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
             "start it; if it is lost for good, use `holdfast cluster remove` or `holdfast cluster replace`",
         ));
     }
-    edits.extend(ids(&request.add)?.into_iter().map(LayoutEdit::Add));
+    edits.extend(ids(&request.add, &[Spare])?.into_iter().map(LayoutEdit::Add));
     for update in &request.set {
-        edits.push(LayoutEdit::Update(updated_member(
-            update,
-            find(layout, &update.member)?,
-        )?));
+        for member in find_all(layout, &update.member, &[Serving, Spare])? {
+            edits.push(LayoutEdit::Update(updated_member(update, member)?));
+        }
     }
     if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() {
         let now = layout.settings();
@@ -211,17 +218,26 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
     })
 }
 
+/// A member, or those members of a host that have one of the roles. If none has, it returns all. So the core names
+/// the wrong role, and `add` takes back a host that is being drained.
+fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ApiResult<Vec<&'a Member>> {
+    let mut members = match members_named(layout, name)? {
+        NamedMembers::One(member) => vec![member],
+        NamedMembers::Host(members) => members,
+    };
+    let is_meant = |member: &&Member| layout.role(member.id).is_some_and(|role| roles.contains(&role));
+    if members.iter().any(is_meant) {
+        members.retain(is_meant);
+    }
+    Ok(members)
+}
+
 fn find<'a>(layout: &'a Layout, name: &str) -> ApiResult<&'a Member> {
-    let mut found = layout
-        .members()
-        .iter()
-        .filter(|member| member.name == name || member.id.to_string() == name);
-    match (found.next(), found.next()) {
-        (Some(member), None) => Ok(member),
-        (None, _) => Err(no_such_member(name)),
-        _ => Err(Problem::bad_request(
-            format!("several members are called {name}"),
-            "use the id from `holdfast cluster members`",
+    match members_named(layout, name)? {
+        NamedMembers::One(member) => Ok(member),
+        NamedMembers::Host(_) => Err(Problem::bad_request(
+            format!("{name} is a host, and a replacement is of one member by one spare"),
+            "name one disk; to swap whole hosts, use `holdfast cluster add` and then `drain` or `remove`",
         )),
     }
 }

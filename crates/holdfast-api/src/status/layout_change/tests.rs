@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::ChangeRequest;
-use holdfast_core::layout::{Layout, Member, QuorumsInUse};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{BucketId, NodeId};
@@ -14,33 +14,62 @@ use super::{PlannedChange, explain_refusal, pin_request, require_room, resolve_r
 use crate::problem::ApiResult;
 use crate::status::health::MemberHealth;
 
+/// `hosts` has a word for each host: a letter for its zone, and its number of disks. The hosts are called `a`, `b`
+/// and so on, and their disks `a`, `a-d2` and so on, as if a node had added disks.
+pub(super) fn layout_of_disks(hosts: &str) -> Layout {
+    let mut members = Vec::new();
+    for (host, word) in ('a'..).zip(hosts.split(' ')) {
+        let (zone, disks) = word.split_at(1);
+        for disk in 1..=disks.parse().unwrap() {
+            let name = if disk == 1 {
+                host.to_string()
+            } else {
+                format!("{host}-d{disk}")
+            };
+            members.push(member(members.len() as u64 + 1, &name, &host.to_string(), zone));
+        }
+    }
+    Layout::of_disks(members, 6)
+}
+
+fn member(id: u64, name: &str, host: &str, zone: &str) -> Member {
+    Member {
+        id: NodeId(id),
+        name: name.to_owned(),
+        host: host.to_owned(),
+        zone: zone.to_owned(),
+        capacity_bytes: 1 << 40,
+    }
+}
+
 /// `zones` has a letter for each member's zone. A capital letter means that the member is down.
 fn preview(zones: &str, disk_gib: u64, request: Value) -> ApiResult<Value> {
-    let (mut table, mut up, mut members) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let (mut table, mut up) = (Vec::new(), BTreeSet::new());
     for (number, zone) in (1_u64..).zip(zones.chars()) {
-        let (id, name) = (NodeId(number), format!("n{number}"));
-        table.push(Member {
-            id,
-            host: name.clone(),
-            name,
-            zone: zone.to_lowercase().to_string(),
-            capacity_bytes: 1 << 40,
-        });
-        up.extend(zone.is_lowercase().then_some(id));
-        let disk = Some(DiskBytes {
+        let name = format!("n{number}");
+        table.push(member(number, &name, &name, &zone.to_lowercase().to_string()));
+        up.extend(zone.is_lowercase().then_some(NodeId(number)));
+    }
+    preview_of(&Layout::new(table, 6), &up, disk_gib, request)
+}
+
+/// All disks are up, except those of the host `down`.
+fn preview_of_disks(layout: &Layout, down: &str, request: Value) -> ApiResult<Value> {
+    let up = layout.members().iter().filter(|member| member.host != down);
+    preview_of(layout, &up.map(|member| member.id).collect(), 10_000, request)
+}
+
+fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Value) -> ApiResult<Value> {
+    let health = || MemberHealth {
+        disk: Some(DiskBytes {
             used: 300 << 30,
             total: disk_gib << 30,
-        });
-        members.insert(
-            id,
-            MemberHealth {
-                disk,
-                stored_bytes: Some(300 << 30),
-                ..MemberHealth::default()
-            },
-        );
-    }
-    let (before, quorums) = (&Layout::new(table, 6), &QuorumsInUse::from([(3, 2)]));
+        }),
+        stored_bytes: Some(300 << 30),
+        ..MemberHealth::default()
+    };
+    let members: BTreeMap<_, _> = before.members().iter().map(|member| (member.id, health())).collect();
+    let quorums = &QuorumsInUse::from([(3, 2)]);
     let buckets = &[("photos", 1), ("other", 2)].map(|(name, id)| {
         (
             name,
@@ -51,8 +80,8 @@ fn preview(zones: &str, disk_gib: u64, request: Value) -> ApiResult<Value> {
         )
     });
     let mut request: ChangeRequest = serde_json::from_value(request).unwrap();
-    pin_request(&mut request, before, &up)?;
-    let change = &resolve_request(&request, before, buckets, &up, 1)?;
+    pin_request(&mut request, before, up)?;
+    let change = &resolve_request(&request, before, buckets, up, 1)?;
     let next = &before
         .changed(change, quorums)
         .map_err(|refusal| explain_refusal(&refusal, before))?;
@@ -63,7 +92,7 @@ fn preview(zones: &str, disk_gib: u64, request: Value) -> ApiResult<Value> {
         buckets,
         bucket_bytes: &BTreeMap::from([(BucketId(1), 10 << 30)]),
         quorums,
-        up: &up,
+        up,
         members: &members,
         is_moving: false,
     }
@@ -89,10 +118,19 @@ fn a_drain_moves_what_the_member_holds_if_that_fits() {
 #[test]
 fn tolerance_counts_zones_and_members_that_are_down() {
     let shown = preview("abcD", 1_000, json!({"remove": ["n4"]})).unwrap();
-    assert_eq!(shown["tolerates_meanwhile"], json!({"nodes": 0, "zones": 0}));
-    assert_eq!(shown["tolerates_afterwards"], json!({"nodes": 1, "zones": 1}));
+    assert_eq!(
+        shown["tolerates_meanwhile"],
+        json!({"nodes": 0, "hosts": 0, "zones": 0})
+    );
+    assert_eq!(
+        shown["tolerates_afterwards"],
+        json!({"nodes": 1, "hosts": 1, "zones": 1})
+    );
     let shown = preview("aabc", 1_000, json!({"drain": ["n4"]})).unwrap();
-    assert_eq!(shown["tolerates_afterwards"], json!({"nodes": 1, "zones": 0}));
+    assert_eq!(
+        shown["tolerates_afterwards"],
+        json!({"nodes": 1, "hosts": 1, "zones": 0})
+    );
     assert_eq!(shown["warnings"], json!(["Copies will lie in 2 zones instead of 3."]));
 }
 
@@ -147,4 +185,61 @@ fn partitions_without_a_copy_are_told_from_outdated_ones() {
     let [without_copy, outdated, at_risk] = counts("abCDE", json!(["n3", "n4", "n5"]));
     assert!(without_copy > 0 && without_copy < outdated && at_risk < 64);
     assert_eq!(without_copy + outdated, at_risk);
+}
+
+fn edited_names(shown: &Value) -> Vec<&str> {
+    let members = shown["members"].as_array().unwrap().iter();
+    let edited = members.filter(|member| member["edited"] == true);
+    edited.map(|member| member["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn a_host_stands_for_its_disks_unless_a_member_has_its_name() {
+    let layout = layout_of_disks("x2 x2 x2");
+    let shown = preview_of_disks(&layout, "", json!({"drain": ["host:c"]})).unwrap();
+    assert_eq!(edited_names(&shown), ["c", "c-d2"]);
+    assert_eq!(
+        shown["warnings"],
+        json!(["Copies will share a host: the 3 copies of an object may lie on only 2 hosts."])
+    );
+    let shown = preview_of_disks(&layout, "", json!({"drain": ["c"]})).unwrap();
+    assert_eq!(edited_names(&shown), ["c"]);
+    assert_eq!(
+        shown["warnings"],
+        json!(["c is only one of the 2 disks of its host. To name them all, write host:c."])
+    );
+    let shown = preview_of_disks(&layout, "c", json!({"remove": ["host:c"]})).unwrap();
+    assert!(
+        shown["warnings"][0].to_string().contains("on 2 disks of host c"),
+        "{shown}"
+    );
+    let refusal = |request| preview_of_disks(&layout, "", request).unwrap_err().error;
+    assert_eq!(refusal(json!({"drain": ["host:d"]})), "no_such_member");
+    assert_eq!(refusal(json!({"add": ["host:a"]})), "wrong_role");
+    assert_eq!(
+        refusal(json!({"replace": [{"old": "host:a", "new": "b"}]})),
+        "bad_request"
+    );
+}
+
+#[test]
+fn adding_a_host_adds_its_spares() {
+    let join = |(id, name, host)| LayoutEdit::Join(member(id, name, host, "x"), String::new());
+    let change = LayoutChange {
+        edits: [(7, "a-d4", "a"), (8, "new-d1", "new"), (9, "new-d2", "new")]
+            .map(join)
+            .into(),
+        ..LayoutChange::default()
+    };
+    let layout = layout_of_disks("x3").changed(&change, &QuorumsInUse::new()).unwrap();
+    let shown = preview_of_disks(&layout, "", json!({"add": ["host:a"]})).unwrap();
+    assert_eq!(edited_names(&shown), ["a-d4"]);
+    let shown = preview_of_disks(&layout, "", json!({"add": ["new"]})).unwrap();
+    assert_eq!(edited_names(&shown), ["new-d1", "new-d2"]);
+    assert_eq!(shown["warnings"], json!([]));
+    let summary = shown["summary"].to_string();
+    assert!(
+        summary.contains("for each disk") && summary.contains("lie on only 2 hosts"),
+        "{summary}"
+    );
 }

@@ -1,44 +1,106 @@
-//! How many nodes or zones may fail, in the worst case, before some request loses its quorum.
+//! How many members, hosts or zones may fail in the worst case: before some request loses its quorum, and
+//! before some object loses its last copy. `failure_sentence` puts the figures into words.
+//!
+//! Requests count only homes, because reads, uploads and conditional writes take no stand-ins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::FailureTolerance;
-use holdfast_core::layout::{Layout, N_ALL};
-use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::layout::{Layout, Member, N_ALL};
+use holdfast_core::registry::{N_DEFAULT, system_settings};
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, Partition};
+use holdfast_core::types::quorum::majority;
 
 use super::{NamedBucket, settings_in};
-use crate::status::wording::counted;
 
-/// Returns the tolerance while the layout is joint, and once it is settled. `None`: a quorum is missing
-/// already.
+/// What may be lost for good once the layout is settled and all data have moved.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct LossTolerance {
+    /// For objects of which every home has a copy.
+    pub(super) stored: FailureTolerance,
+    /// For writes that have only the W copies of their acknowledgement. No rule spreads those over zones, so
+    /// `zones` is 0.
+    pub(super) newest: FailureTolerance,
+}
+
+/// Returns the tolerance of requests while the layout is joint, and once it is settled. `None`: a quorum is
+/// missing already.
 pub(super) fn tolerances(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
     up: &BTreeSet<NodeId>,
 ) -> [Option<FailureTolerance>; 2] {
     let worst = |side: usize, homes: &dyn Fn(Partition, u8) -> Vec<NodeId>| -> Option<FailureTolerance> {
-        let mut quorums: BTreeSet<(u8, u8)> = buckets
-            .iter()
-            .map(|(_, row)| settings_in(layout, *row)[side])
+        let quorums: BTreeSet<(u8, u8)> = bucket_settings(layout, buckets, side)
             .map(|bucket| (bucket.n, bucket.r.max(bucket.w)))
             .collect();
-        quorums.extend(buckets.is_empty().then_some((N_DEFAULT, N_DEFAULT / 2 + 1)));
         let all = homes(Partition(0), N_ALL);
-        let mut worst = tolerance_of_homes(layout, &all, all.len() / 2 + 1, up)?;
+        let mut worst = tolerance_of_homes(layout, &all, majority(all.len()), up)?;
         for partition in layout.partitions() {
-            for (n, needed) in &quorums {
-                worst = weaker(
-                    worst,
-                    tolerance_of_homes(layout, &homes(partition, *n), usize::from(*needed), up)?,
-                );
+            for (n, quorum) in &quorums {
+                let homes = homes(partition, *n);
+                let needed = homes_needed(layout, homes.len(), usize::from(*quorum));
+                worst = weaker(worst, tolerance_of_homes(layout, &homes, needed, up)?);
             }
         }
         Some(worst)
     };
-    let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
     let new = worst(1, &|partition, n| layout.new_homes(partition, n).to_vec());
+    if !layout.is_joint() {
+        return [new, new];
+    }
+    let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
     [old.zip(new).map(|(old, new)| weaker(old, new)), new]
+}
+
+/// For a layout whose members are disks. `None`: all homes of some partition are down.
+pub(super) fn loss_tolerance(
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    up: &BTreeSet<NodeId>,
+) -> Option<LossTolerance> {
+    let kinds: BTreeSet<(u8, u8)> = bucket_settings(layout, buckets, 1)
+        .map(|bucket| (bucket.n, bucket.w))
+        .collect();
+    let mut worst: Option<LossTolerance> = None;
+    for partition in layout.partitions() {
+        for (n, w) in &kinds {
+            let homes = layout.new_homes(partition, *n);
+            let stored = tolerance_of_homes(layout, homes, 1, up)?;
+            // By rule K6, stand-ins lie on at least as many hosts as any W homes. So the homes are the worst case.
+            let nodes = usize::from(*w).clamp(1, homes.len()) as u64 - 1;
+            let hosts = group_sizes(homes.iter().filter_map(|home| layout.member(*home)), |home| &home.host);
+            let hosts = groups_within(&hosts, nodes);
+            let newest = weaker(FailureTolerance { nodes, hosts, zones: 0 }, stored);
+            worst = Some(LossTolerance {
+                stored: worst.map_or(stored, |worst| weaker(worst.stored, stored)),
+                newest: worst.map_or(newest, |worst| weaker(worst.newest, newest)),
+            });
+        }
+    }
+    worst
+}
+
+/// A cluster without buckets is judged by the bucket that it would create.
+fn bucket_settings<'a>(
+    layout: &'a Layout,
+    buckets: &'a [NamedBucket<'_>],
+    side: usize,
+) -> impl Iterator<Item = BucketSettings> + 'a {
+    let by_default = system_settings(N_DEFAULT.into());
+    let settings = buckets.iter().map(move |(_, row)| settings_in(layout, *row)[side]);
+    settings.chain(buckets.is_empty().then_some(by_default))
+}
+
+/// A conditional write needs a majority of the homes, whatever R and W are. The figures of a cluster of nodes
+/// speak only of plain reads and writes.
+fn homes_needed(layout: &Layout, homes: usize, quorum: usize) -> usize {
+    if layout.settings().members_are_disks {
+        quorum.max(majority(homes))
+    } else {
+        quorum
+    }
 }
 
 fn tolerance_of_homes(
@@ -47,38 +109,165 @@ fn tolerance_of_homes(
     needed: usize,
     up: &BTreeSet<NodeId>,
 ) -> Option<FailureTolerance> {
-    let mut zones: BTreeMap<&str, u64> = BTreeMap::new();
-    for home in homes.iter().filter(|home| up.contains(*home)) {
-        *zones.entry(&layout.member(*home)?.zone).or_default() += 1;
-    }
-    let mut sizes: Vec<u64> = zones.into_values().collect();
-    sizes.sort_unstable();
-    let nodes = sizes.iter().sum::<u64>().checked_sub(needed.min(homes.len()) as u64)?;
-    let fits = |count: &usize| sizes.iter().rev().take(*count).sum::<u64>() <= nodes;
+    let living = homes.iter().filter(|home| up.contains(*home));
+    let living: Vec<&Member> = living.map(|home| layout.member(*home)).collect::<Option<_>>()?;
+    let nodes = living.len().checked_sub(needed.min(homes.len()))? as u64;
     Some(FailureTolerance {
         nodes,
-        zones: (1..sizes.len()).take_while(fits).count() as u64,
+        hosts: groups_within(&group_sizes(living.iter().copied(), |home| &home.host), nodes),
+        zones: groups_within(&group_sizes(living.iter().copied(), |home| &home.zone), nodes),
     })
+}
+
+/// How many of the members each host or zone has, the largest first.
+pub(super) fn group_sizes<'a>(members: impl Iterator<Item = &'a Member>, group: fn(&Member) -> &String) -> Vec<u64> {
+    let mut sizes: BTreeMap<&String, u64> = BTreeMap::new();
+    for member in members {
+        *sizes.entry(group(member)).or_default() += 1;
+    }
+    let mut sizes: Vec<u64> = sizes.into_values().collect();
+    sizes.sort_unstable_by(|one, other| other.cmp(one));
+    sizes
+}
+
+/// How many of the largest groups together have at most `members_max` members.
+fn groups_within(sizes: &[u64], members_max: u64) -> u64 {
+    let sums = sizes.iter().scan(0, |sum, size| {
+        *sum += size;
+        Some(*sum)
+    });
+    sums.take_while(|sum| *sum <= members_max).count() as u64
 }
 
 fn weaker(one: FailureTolerance, other: FailureTolerance) -> FailureTolerance {
     FailureTolerance {
         nodes: one.nodes.min(other.nodes),
+        hosts: one.hosts.min(other.hosts),
         zones: one.zones.min(other.zones),
     }
 }
 
-pub(super) fn tolerance_text(tolerance: Option<FailureTolerance>) -> String {
-    match tolerance {
-        None => "some requests fail, because too many members are down".to_owned(),
-        Some(FailureTolerance { nodes: 0, .. }) => "the next failure of a node can make requests fail".to_owned(),
-        Some(FailureTolerance { nodes, zones: 0 }) => {
-            format!("any {} may fail, but not a whole zone", counted(nodes, "node", "nodes"))
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::layout_change::tests::layout_of_disks;
+
+    /// The members that one failure takes along, as bits by their place in the layout.
+    fn units(layout: &Layout, group: fn(&Member) -> &String) -> Vec<u32> {
+        let mut units: BTreeMap<&String, u32> = BTreeMap::new();
+        for (place, member) in layout.members().iter().enumerate() {
+            *units.entry(group(member)).or_default() |= 1 << place;
         }
-        Some(FailureTolerance { nodes, zones }) => format!(
-            "any {} or {} may fail",
-            counted(nodes, "node", "nodes"),
-            counted(zones, "whole zone", "whole zones")
-        ),
+        units.into_values().collect()
+    }
+
+    fn bits(layout: &Layout, nodes: &[NodeId]) -> u32 {
+        let members = layout.members().iter().enumerate();
+        members.fold(0, |bits, (place, member)| {
+            bits | u32::from(nodes.contains(&member.id)) << place
+        })
+    }
+
+    /// Tries every set of members, of hosts and of zones. `holds` is given the members that have failed.
+    fn by_brute_force(layout: &Layout, holds: impl Fn(u32) -> bool) -> Option<FailureTolerance> {
+        let most = |group: fn(&Member) -> &String| {
+            let units = units(layout, group);
+            let failed = |set: u32| {
+                (0..units.len())
+                    .filter(|at| set >> at & 1 == 1)
+                    .map(|at| units[at])
+                    .sum()
+            };
+            let fatal = (0..1_u32 << units.len()).filter(|set| !holds(failed(*set)));
+            fatal.map(u32::count_ones).min()?.checked_sub(1).map(u64::from)
+        };
+        Some(FailureTolerance {
+            nodes: most(|member| &member.name)?,
+            hosts: most(|member| &member.host)?,
+            zones: most(|member| &member.zone)?,
+        })
+    }
+
+    /// Every set of members that rules Q1 and K6 let acknowledge a write.
+    fn acknowledging(layout: &Layout, homes: u32, bucket: BucketSettings) -> Vec<u32> {
+        let hosts = units(layout, |member| &member.host);
+        let hosts_of = |set: u32| hosts.iter().filter(|host| **host & set != 0).count() as u32;
+        let w = u32::from(bucket.w).min(homes.count_ones());
+        let sets = (0..1_u32 << layout.members().len()).filter(|set| set.count_ones() == w);
+        let of_homes = |set: &u32| set & !homes == 0;
+        let hosts_min = sets.clone().filter(of_homes).map(hosts_of).min().unwrap();
+        sets.filter(|set| of_homes(set) || bucket.sloppy && hosts_of(*set) >= hosts_min)
+            .collect()
+    }
+
+    fn compare(layout: &Layout, bucket: BucketSettings, down: u32) {
+        let all = layout.members().len() as u32;
+        let ids = layout.members().iter().enumerate();
+        let up = ids
+            .filter(|(place, _)| down >> place & 1 == 0)
+            .map(|(_, member)| member.id);
+        let (up, buckets) = (up.collect(), [("photos", bucket)]);
+        let homes = layout
+            .partitions()
+            .map(|at| bits(layout, layout.new_homes(at, bucket.n)));
+        let homes: BTreeSet<u32> = homes.collect();
+        let serves = |failed: u32| {
+            let has_quorums = |homes: &u32| {
+                let (size, left) = (homes.count_ones(), (homes & !(failed | down)).count_ones());
+                left >= u32::from(bucket.r.max(bucket.w)).min(size) && 2 * left > size
+            };
+            2 * (all - (failed | down).count_ones()) > all && homes.iter().all(has_quorums)
+        };
+        let case = format!("{:?}, {bucket:?}, down {down:b}", layout.members());
+        assert_eq!(
+            tolerances(layout, &buckets, &up)[1],
+            by_brute_force(layout, serves),
+            "{case}"
+        );
+
+        let keeps_stored = |failed: u32| homes.iter().all(|homes| homes & !(failed | down) != 0);
+        let writes: BTreeSet<u32> = homes
+            .iter()
+            .flat_map(|homes| acknowledging(layout, *homes, bucket))
+            .collect();
+        let keeps_newest = |failed: u32| keeps_stored(failed) && writes.iter().all(|copies| copies & !failed != 0);
+        let expected = by_brute_force(layout, keeps_stored).zip(by_brute_force(layout, keeps_newest));
+        let expected = expected.map(|(stored, newest)| LossTolerance {
+            stored,
+            newest: FailureTolerance { zones: 0, ..newest },
+        });
+        assert_eq!(loss_tolerance(layout, &buckets, &up), expected, "{case}");
+    }
+
+    #[test]
+    fn the_figures_equal_those_of_trying_every_failure() {
+        let clusters = [
+            "x1",
+            "x2",
+            "x4",
+            "x3 x3",
+            "x4 y1",
+            "x2 x2 x2",
+            "x4 x1 x1",
+            "x2 y2 z2",
+            "x3 y1 y1 y1",
+            "x2 x2 y2 y2",
+            "x1 x1 y1 y1 z1 z1",
+            "x3 x1 x1 x1 x1",
+        ];
+        for layout in clusters.map(layout_of_disks) {
+            for (n, r, w) in [(1, 1, 1), (2, 1, 2), (3, 2, 2), (3, 1, 1), (3, 1, 3), (5, 3, 3)] {
+                for (sloppy, down) in [(true, 0), (false, 0), (true, 1), (true, 0b1_0001), (false, 0b111)] {
+                    let bucket = BucketSettings {
+                        n,
+                        r,
+                        w,
+                        sloppy,
+                        ..system_settings(3)
+                    };
+                    compare(&layout, bucket, down & ((1 << layout.members().len()) - 1));
+                }
+            }
+        }
     }
 }

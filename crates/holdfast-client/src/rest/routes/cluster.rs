@@ -19,7 +19,7 @@ impl RestClient {
         self.ask(Call::new(Method::GET, &["cluster"])).await
     }
 
-    /// Puts a member, given by name or id, in maintenance.
+    /// Puts a member, given by name or id, in maintenance. `host:NAME` stands for all members of a host.
     pub async fn begin_maintenance(&self, member: &str) -> Result<RestAnswer<MaintenanceState>, Error> {
         self.ask(Call::new(Method::POST, &["cluster", "members", member, "maintenance"]).empty_json())
             .await

@@ -1,5 +1,6 @@
 //! The commands that change the layout: each shows a preview, asks, applies, and waits.
 
+mod member_rows;
 mod output;
 mod wait;
 
@@ -32,7 +33,7 @@ pub enum LayoutCommand {
     },
     /// Give nodes that have joined their share of the data
     Add {
-        /// Names or ids of spares
+        /// Names or ids of spares, or host:NAME for all spares of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
@@ -40,7 +41,7 @@ pub enum LayoutCommand {
     },
     /// Move all data off running members, which then leave the cluster and stop
     Drain {
-        /// Names or ids of the members
+        /// Names or ids of the members, or host:NAME for all disks of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
@@ -59,7 +60,7 @@ pub enum LayoutCommand {
     },
     /// Remove dead members, and restore their copies on the others
     Remove {
-        /// Names or ids of the members
+        /// Names or ids of the members, or host:NAME for all disks of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
@@ -69,7 +70,7 @@ pub enum LayoutCommand {
     },
     /// Change the zone or capacity of members
     Set {
-        /// Names or ids of the members
+        /// Names or ids of the members, or host:NAME for all disks of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         /// Copies are spread over zones
@@ -99,7 +100,8 @@ pub enum LayoutCommand {
     },
     /// Set how fast data move, and when the autopilot replaces a dead member
     Tune {
-        /// What each host sends, and receives, in a second at most, or `off`. At first 64MiB
+        /// What each host sends, and receives, in a second at most, or `off`. At first 64MiB, for each disk of a
+        /// host that has several
         #[arg(long, value_name = "SIZE", value_parser = throttle, required_unless_present = "autopilot")]
         throttle: Option<u64>,
         /// Replace a member that is dead for this long, or `off`. At first 1h

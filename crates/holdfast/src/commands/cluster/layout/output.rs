@@ -2,23 +2,30 @@
 
 use holdfast_client::field;
 use holdfast_client::rest::AnswerField;
-use holdfast_client::types::layout::{ChangePreview, ChangeProgress, LayoutStatus, PreviewedMember};
+use holdfast_client::types::layout::{ChangePreview, ChangeProgress, LayoutStatus, MemberShare, PreviewedMember};
 
+use super::member_rows::{member_rows, name_cells, name_titles};
 use crate::byte_size::show_bytes;
 use crate::terminal::print::{escape_control, table};
 
 pub fn status_text(status: &LayoutStatus) -> String {
-    let mut rows = table(&["name", "role", "zone", "capacity", "share", "state", "to send"]);
-    for member in &status.members {
-        rows.add([
-            member.name.clone(),
-            member.role.to_string(),
-            member.zone.clone(),
-            size_cell(member.capacity_bytes),
-            share_cell(member.share_before, member.share),
-            if member.up { "up" } else { "down" }.to_owned(),
-            size_cell(member.bytes_left.unwrap_or_default()),
-        ]);
+    let are_disks = status.members_are_disks;
+    let titles = ["role", "zone", "capacity", "share", "state", "to send"];
+    let mut rows = table(&[name_titles(are_disks), &titles].concat());
+    for row in member_rows(&status.members, are_disks, |one| {
+        (&one.host, &one.role, &one.zone, !one.up)
+    }) {
+        let bytes = |of: fn(&MemberShare) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
+        let share = |of: fn(&MemberShare) -> f64| row.iter().copied().map(of).sum();
+        let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
+        rows.add(names.into_iter().chain([
+            row[0].role.to_string(),
+            row[0].zone.clone(),
+            bytes(|member| member.capacity_bytes),
+            share_cell(share(|member| member.share_before), share(|member| member.share)),
+            if row[0].up { "up" } else { "down" }.to_owned(),
+            bytes(|member| member.bytes_left.unwrap_or_default()),
+        ]));
     }
     let mut lines = vec![rows.to_string(), String::new(), escaped(&status.settings)];
     lines.extend(progress_lines(&status.progress));
@@ -35,7 +42,10 @@ pub fn progress_lines(progress: &ChangeProgress) -> Vec<String> {
 pub fn preview_text(preview: &AnswerField<'_, ChangePreview>) -> String {
     let mut lines = Vec::new();
     if preview.members.iter().any(|member| member.edited) || !preview.buckets.is_empty() {
-        lines.extend([previewed_members(&preview.members), String::new()]);
+        lines.extend([
+            previewed_members(&preview.members, preview.members_are_disks),
+            String::new(),
+        ]);
     }
     lines.extend(preview.summary.iter().map(|sentence| escaped(sentence)));
     // A node of release 0.2.0 has one list for both kinds.
@@ -63,28 +73,23 @@ pub fn preview_text(preview: &AnswerField<'_, ChangePreview>) -> String {
     lines.join("\n")
 }
 
-fn previewed_members(members: &[PreviewedMember]) -> String {
-    let mut rows = table(&[
-        "name",
-        "role",
-        "zone",
-        "capacity",
-        "share",
-        "sends",
-        "receives",
-        "free then",
-    ]);
-    for member in members {
-        rows.add([
-            member.name.clone(),
-            member.role.to_string(),
-            member.zone.clone(),
-            size_cell(member.capacity_bytes),
-            share_cell(member.share_before, member.share),
-            size_cell(member.sends_bytes),
-            size_cell(member.receives_bytes),
-            size_cell(member.free_bytes.unwrap_or_default()),
-        ]);
+fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
+    let titles = ["role", "zone", "capacity", "share", "sends", "receives", "free then"];
+    let mut rows = table(&[name_titles(are_disks), &titles].concat());
+    for row in member_rows(members, are_disks, |one| (&one.host, one.edited, &one.role, &one.zone)) {
+        let bytes =
+            |of: fn(&PreviewedMember) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
+        let share = |of: fn(&PreviewedMember) -> f64| row.iter().copied().map(of).sum();
+        let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
+        rows.add(names.into_iter().chain([
+            row[0].role.to_string(),
+            row[0].zone.clone(),
+            bytes(|member| member.capacity_bytes),
+            share_cell(share(|member| member.share_before), share(|member| member.share)),
+            bytes(|member| member.sends_bytes),
+            bytes(|member| member.receives_bytes),
+            bytes(|member| member.free_bytes.unwrap_or_default()),
+        ]));
     }
     rows.to_string()
 }
@@ -104,4 +109,35 @@ fn size_cell(bytes: u64) -> String {
 
 fn escaped(text: &str) -> String {
     escape_control(text).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::rest::RestAnswer;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_disks_of_a_host_share_a_row_unless_they_differ() {
+        let disk = |number: u32| {
+            let host = format!("h{:02}", number / 12);
+            json!({"name": format!("{host}-d{}", number % 12 + 1), "host": host, "role": "serving", "up": number != 2,
+                   "zone": "z", "share": 0.01, "share_before": 0.01})
+        };
+        let rows = |are_disks: bool| {
+            let status = json!({"members": Vec::from_iter((0..252).map(disk)), "members_are_disks": are_disks});
+            let text = status_text(&RestAnswer::from_json(status).expect("readable"));
+            let lines = text.lines().skip(1).take_while(|line| !line.is_empty());
+            Vec::from_iter(lines.map(|line| Vec::from_iter(line.split_whitespace()).join(" ")))
+        };
+        assert_eq!([rows(true).len(), rows(false).len()], [22, 252]);
+        assert_eq!(
+            rows(true)[..2],
+            [
+                "h00 11 disks serving z - 11 % up -",
+                "h00 h00-d3 serving z - 1 % down -"
+            ]
+        );
+    }
 }

@@ -1,0 +1,173 @@
+// @ts-check
+// Hosts and their disks, for clusters whose members are disks: grouping, counting, and what the pages share of them.
+
+import { send } from "./api.js";
+import { h, sign } from "./dom.js";
+import { ago, counted } from "./format.js";
+import { IDLE_WORDS, live, stateOf } from "./live.js";
+import { say, sayProblem } from "./notice.js";
+
+/**
+ * @typedef {object} Member
+ * @property {string} id
+ * @property {string} name
+ * @property {string} host
+ * @property {string} zone
+ * @property {string | null} path
+ * @property {string | null} role
+ * @property {boolean} up
+ * @property {boolean} maintenance
+ * @property {{ disk_used_bytes: number, disk_total_bytes: number } | null} facts
+ *
+ * @typedef {object} IdleDisk A directory that has no running member.
+ * @property {string} host
+ * @property {string} path
+ * @property {{ id: string, name: string } | null} member
+ * @property {string} cause
+ * @property {string} error
+ * @property {string | null} since
+ * @property {string} what_to_do
+ *
+ * @typedef {object} View
+ * @property {boolean} members_are_disks
+ * @property {Member[]} members
+ * @property {IdleDisk[]} idle_disks
+ * @property {string | null} tolerance
+ * @property {Record<string, { requests_per_s: number, disk_used_bytes: number, disk_total_bytes: number }>} stats
+ *
+ * @typedef {{ member?: Member, idle?: IdleDisk, path: string | null, level: string, word: string }} Bay
+ * @typedef {{ name: string, members: Member[], bays: Bay[] }} Host
+ */
+
+/** @returns {View | null} The latest view, if its members are disks. */
+export function viewOfDisks() {
+  const view = /** @type {View | null} */ (live.view);
+  return view?.members_are_disks ? view : null;
+}
+
+/** @type {(one: string, other: string) => number} */
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => string} keyOf
+ * @returns {T[][]} The items that have the same key, in the order of the keys.
+ */
+export function grouped(items, keyOf) {
+  const keys = [...new Set(items.map(keyOf))].sort(byName);
+  return keys.map((key) => items.filter((item) => keyOf(item) === key));
+}
+
+/** @type {(idle: IdleDisk) => string} */
+const causeOf = (idle) => /** @type {Record<string, string>} */ (IDLE_WORDS)[idle.cause] ?? "idle";
+
+/** @type {(idle: IdleDisk) => boolean} A disk that was removed, or waits to join, is no failure. */
+const isUnused = (idle) => ["removed", "waiting"].includes(idle.cause);
+
+/**
+ * A bay is a member, or an idle directory without one. A new disk stands beside the member that it replaces.
+ * @param {View} view
+ * @returns {Host[]}
+ */
+export function hostsOf(view) {
+  return grouped(view.members, (member) => member.host).map((members) => {
+    const name = members[0].host;
+    const idles = view.idle_disks.filter((idle) => idle.host === name);
+    /** @type {Bay[]} */
+    const bays = members.map((member) => {
+      const idle = idles.find((one) => one.member?.id === member.id);
+      const [level, word] = stateOf(member);
+      return { member, idle, path: idle?.path ?? member.path, level, word };
+    });
+    for (const idle of idles.filter((one) => !bays.some((bay) => bay.idle === one))) {
+      bays.push({ idle, path: idle.path, level: isUnused(idle) ? "away" : "alarm", word: causeOf(idle) });
+    }
+    bays.sort((one, other) => Number(!one.path) - Number(!other.path) || byName(one.path ?? "", other.path ?? ""));
+    return { name, members, bays };
+  });
+}
+
+/**
+ * @param {Host} host
+ * @returns {[string, string]} A level and words.
+ */
+export function hostState({ members, bays }) {
+  const up = members.filter((member) => member.up).length;
+  const words = up === bays.length ? `${counted(up, "disk")} up` : `${up} of ${counted(bays.length, "disk")} up`;
+  if (members.every((member) => member.maintenance)) return ["away", `in maintenance, ${words}`];
+  if (up === 0) return ["alarm", `down, ${counted(bays.length, "disk")}`];
+  return [["alarm", "watch"].find((level) => bays.some((bay) => bay.level === level)) ?? "good", words];
+}
+
+/** @param {Host[]} hosts */
+export function census(hosts) {
+  const bays = hosts.flatMap((host) => host.bays);
+  /** @type {(up: number, all: number, noun: string) => string} */
+  const part = (up, all, noun) => (up === all ? counted(all, noun) : `${up} of ${counted(all, noun)}`);
+  const hostsUp = hosts.filter((host) => host.members.some((member) => member.up)).length;
+  return `${part(hostsUp, hosts.length, "host")} and ${part(bays.filter((bay) => bay.member?.up).length, bays.length, "disk")} up`;
+}
+
+/** @param {string} name */
+export const hostPath = (name) => `/console/nodes?${new URLSearchParams({ host: name })}`;
+
+/** @param {IdleDisk} idle */
+export function idleNote(idle) {
+  const advice = `What to do: ${idle.what_to_do}.`.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
+  return h("div", { class: `${isUnused(idle) ? "attention" : "problem"} break` },
+    h("strong", {}, `${idle.path}: ${causeOf(idle)}`, idle.since && h("span", { class: "dim small" }, ` ${ago(idle.since)}`)),
+    idle.error && h("p", { class: "mono" }, idle.error), h("p", {}, advice));
+}
+
+/**
+ * The button reads the state when it is pressed, because `patch` keeps it while its label changes.
+ * @param {string} host
+ */
+export function maintenanceButton(host) {
+  const isMarked = () => Boolean(viewOfDisks()?.members.every((member) => member.host !== host || member.maintenance));
+  const toggle = async () => {
+    const on = !isMarked();
+    try {
+      await send(on ? "POST" : "DELETE", `/v1/cluster/members/${encodeURIComponent(`host:${host}`)}/maintenance`);
+      say(`All disks of ${host} are ${on ? "in" : "no longer in"} maintenance.`);
+    } catch (problem) {
+      sayProblem(problem);
+    }
+  };
+  return h("button", { type: "button", class: "for-host", on: { click: toggle } },
+    `${isMarked() ? "End" : "Start"} maintenance of host ${host}`);
+}
+
+/**
+ * The overview's sheet: a symbol for each disk.
+ * @param {View} view
+ */
+export function hostsSheet(view) {
+  const hosts = hostsOf(view);
+  /** @param {Host} host */
+  const item = (host) => h("li", {}, h("a", { href: hostPath(host.name) }, host.name), " ", h("span", { class: "dim small" }, hostState(host)[1]),
+    h("div", { class: "lamps" }, host.bays.map((bay) => h("span", { title: `${bay.path ?? bay.member?.name}: ${bay.word}` }, sign(bay.level)))));
+  return h("section", { class: "sheet", "aria-label": "Hosts and disks" },
+    h("h2", {}, census(hosts)), h("ul", { class: "host-list" }, hosts.map(item)), h("p", { class: "dim" }, view.tolerance));
+}
+
+/**
+ * Makes the only child of `parent` look like `fresh`. It keeps the elements that stay the same, so that an update
+ * takes neither the focus, nor a click, nor the selection of an error text.
+ * @param {Element} parent
+ * @param {Element} fresh
+ */
+export function patch(parent, fresh) {
+  /** @type {(old: ChildNode, now: ChildNode) => void} */
+  const update = (old, now) => {
+    if (old.isEqualNode(now)) return;
+    const isAlike = old instanceof Element && now instanceof Element && old.tagName === now.tagName
+      && old.childNodes.length === now.childNodes.length && old.attributes.length === now.attributes.length
+      && [...old.attributes].every(({ name, value }) => now.getAttribute(name) === value);
+    if (isAlike) [...now.childNodes].forEach((child, at) => update(old.childNodes[at], child));
+    else old.replaceWith(now);
+  };
+  if (parent.firstChild) update(parent.firstChild, fresh);
+  else parent.append(fresh);
+}

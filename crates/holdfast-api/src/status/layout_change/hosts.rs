@@ -1,0 +1,76 @@
+//! Hosts in an operator's requests and in sentences: which members a name means, and how a host's disks are named.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::layout::{Layout, Member};
+use holdfast_core::types::ids::NodeId;
+
+use super::refusal::no_such_member;
+use crate::problem::{ApiResult, Problem};
+use crate::status::wording::{counted, join_names};
+
+/// Names a host also where a member has the host's name.
+const HOST_PREFIX: &str = "host:";
+
+/// What a name in a request means.
+pub(crate) enum NamedMembers<'a> {
+    One(&'a Member),
+    /// All members of a host, by name. There is at least one.
+    Host(Vec<&'a Member>),
+}
+
+/// A member's name or id wins. `host:NAME` is a host, and so is a bare name where members are disks.
+pub(crate) fn members_named<'a>(layout: &'a Layout, name: &str) -> ApiResult<NamedMembers<'a>> {
+    let members = || layout.members().iter();
+    let mut found = members().filter(|member| member.name == name || member.id.to_string() == name);
+    match (found.next(), found.next()) {
+        (Some(member), None) => return Ok(NamedMembers::One(member)),
+        (None, _) => {}
+        _ => {
+            return Err(Problem::bad_request(
+                format!("several members are called {name}"),
+                "use the id from `holdfast cluster members`",
+            ));
+        }
+    }
+    let bare = layout.settings().members_are_disks.then_some(name);
+    let host = name.strip_prefix(HOST_PREFIX).or(bare);
+    let mut disks: Vec<&Member> = members().filter(|member| Some(member.host.as_str()) == host).collect();
+    disks.sort_by_key(|member| (member.name.len(), &member.name));
+    if disks.is_empty() {
+        return Err(no_such_member(name));
+    }
+    Ok(NamedMembers::Host(disks))
+}
+
+/// A node that has added disks keeps its name, which is often also that of its host. So an operator who means
+/// the machine may name only its first disk.
+pub(crate) fn one_disk_warning(layout: &Layout, member: &Member) -> Option<String> {
+    let Member { name, host, .. } = member;
+    let disks = layout.members().iter().filter(|other| other.host == *host).count();
+    (layout.settings().members_are_disks && name == host && disks > 1).then(|| {
+        format!("{name} is only one of the {disks} disks of its host. To name them all, write {HOST_PREFIX}{host}.")
+    })
+}
+
+/// Lists members for a sentence. Where members are disks, all disks of a host are one entry.
+pub(crate) fn member_names(layout: &Layout, nodes: impl IntoIterator<Item = NodeId>) -> String {
+    let (mut names, mut hosts) = (Vec::new(), BTreeMap::<&str, BTreeSet<&str>>::new());
+    for node in nodes {
+        match layout.member(node) {
+            Some(disk) if layout.settings().members_are_disks => {
+                hosts.entry(&disk.host).or_default().insert(&disk.name);
+            }
+            member => names.push(member.map_or("an unknown member", |member| &member.name).to_owned()),
+        }
+    }
+    for (host, disks) in hosts {
+        let all = layout.members().iter().filter(|member| member.host == host).count();
+        if all > 1 && disks.len() == all {
+            names.push(format!("{} of host {host}", counted(all as u64, "disk", "disks")));
+        } else {
+            names.extend(disks.into_iter().map(str::to_owned));
+        }
+    }
+    join_names(&names.iter().map(String::as_str).collect::<Vec<_>>())
+}
