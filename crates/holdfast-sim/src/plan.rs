@@ -331,8 +331,8 @@ impl SeedPlan {
     pub(crate) fn member(&self, number: u64) -> Member {
         let has_autopilot = self.changes.is_some_and(|changes| changes.has_autopilot);
         match self.hosts.get(number as usize - 1) {
-            // Every second joiner gives the autopilot a spare on the host of the member that dies.
-            None if has_autopilot && number as usize > self.members && number.is_multiple_of(2) => {
+            // Most joiners give the autopilot a spare on the host of the member that dies.
+            None if has_autopilot && number as usize > self.members && !number.is_multiple_of(3) => {
                 let Member { zone, host, .. } = numbered_member(self.victim() as u64 + 1);
                 Member {
                     zone,

@@ -159,6 +159,7 @@ impl World {
         if !has_autopilot || !before.is_serving(dead) || self.layout.role(dead) != Some(MemberRole::Gone) {
             return;
         }
+        monitor.coverage.note(Situation::AutopilotRemovals);
         let beside = failed_disks::spares_beside(before, dead);
         if beside.iter().any(|spare| self.layout.is_serving(*spare)) {
             return monitor.coverage.note(Situation::ReplacedOnHost);

@@ -99,7 +99,6 @@ impl World {
         let layout = &self.layout;
         let has_same_goal = before.serving().eq(layout.serving());
         let is_settled = before.is_joint() && !layout.is_joint() && has_same_goal;
-        let has_autopilot = self.plan.changes.is_some_and(|plan| plan.has_autopilot);
         for (situation, is_met) in [
             (Situation::SettledUnderLoad, is_settled),
             (Situation::SettledWithoutFaults, is_settled && self.plan.is_calm()),
@@ -114,10 +113,6 @@ impl World {
             (
                 Situation::PlansChanged,
                 before.is_joint() && layout.is_joint() && !has_same_goal,
-            ),
-            (
-                Situation::AutopilotRemovals,
-                has_autopilot && !before.is_joint() && !layout.with_role(MemberRole::Gone).is_empty(),
             ),
         ] {
             monitor.coverage.add(situation, is_met.into());
@@ -184,7 +179,7 @@ impl World {
             }
             self.kill(monitor, victim, true, 0);
             self.members[victim].is_dead = true;
-            if self.change_rng.per_mille(400) {
+            if self.change_rng.per_mille(400) && !self.awaits_replacement() {
                 self.queue.push(
                     self.now_us + self.change_rng.between(5_000_000, 40_000_000),
                     Event::VictimReturns,
