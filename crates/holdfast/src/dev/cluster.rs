@@ -8,13 +8,14 @@
 //! DIR/node-I/config.toml    configuration of node I (mode 0600: it holds the keys)
 //! DIR/node-I/process.json   the process that runs node I, see `process.rs`
 //! DIR/node-I/log            its log
-//! DIR/node-I/data/          its data directory
+//! DIR/node-I/data/          its data directory; with --disks, it holds d1, d2 and so on
 //! ```
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_core::layout::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::config::NodeSettings;
@@ -23,7 +24,8 @@ use crate::failure::{Exit, Failure};
 use crate::random_text::random_text;
 use crate::secret_file::write_secret;
 
-const PORTS_PER_NODE: u16 = 10;
+/// The ports of each node begin at a multiple of this above the port base.
+const PORT_STEP: usize = 10;
 /// How the root key of every test cluster begins.
 pub const DEV_KEY_PREFIX: &str = "HFDEV";
 const NODES_MAX: usize = 100;
@@ -34,6 +36,9 @@ pub struct DevState {
     /// Version of this file.
     pub version: u32,
     pub nodes: usize,
+    /// Data directories of each node.
+    #[serde(default = "one_disk")]
+    pub disks: usize,
     /// The S3 port of node 0.
     pub port_base: u16,
     /// Whether the S3 and REST ports use TLS.
@@ -49,6 +54,10 @@ pub struct DevState {
     pub admin_token: String,
 }
 
+const fn one_disk() -> usize {
+    1
+}
+
 /// A test cluster in its directory.
 #[derive(Debug)]
 pub struct DevCluster {
@@ -60,10 +69,11 @@ pub struct DevCluster {
 impl DevState {
     /// A new cluster, with new keys.
     pub fn new(nodes: usize, port_base: u16, tls: bool, unsafe_no_sync: bool) -> Result<Self, Failure> {
-        check_size(nodes, port_base)?;
+        check_size(nodes, 1, port_base)?;
         Ok(Self {
             version: 1,
             nodes,
+            disks: 1,
             port_base,
             tls,
             unsafe_no_sync,
@@ -76,6 +86,11 @@ impl DevState {
             secret_key: random_text(40, ALPHANUMERIC)?,
             admin_token: random_text(40, ALPHANUMERIC)?,
         })
+    }
+
+    pub fn with_disks(self, disks: usize) -> Result<Self, Failure> {
+        check_size(self.nodes, disks, self.port_base)?;
+        Ok(Self { disks, ..self })
     }
 
     /// Adds settings for every node, each as `KEY=VALUE`.
@@ -99,14 +114,25 @@ impl DevState {
     }
 }
 
-fn check_size(nodes: usize, port_base: u16) -> Result<(), Failure> {
+/// The S3 and REST ports, and two for each disk.
+const fn ports_per_node(disks: usize) -> usize {
+    (2 + 2 * disks).next_multiple_of(PORT_STEP)
+}
+
+fn check_size(nodes: usize, disks: usize, port_base: u16) -> Result<(), Failure> {
     if !(1..=NODES_MAX).contains(&nodes) {
         return Err(Failure::usage(
             format!("a cluster of {nodes} nodes cannot be started"),
             format!("choose 1 to {NODES_MAX} --nodes"),
         ));
     }
-    let last = usize::from(port_base) + usize::from(PORTS_PER_NODE) * nodes;
+    if !(1..=MEMBERS_MAX / nodes).contains(&disks) {
+        return Err(Failure::usage(
+            format!("a cluster of {nodes} nodes with {disks} disks each cannot be started"),
+            format!("choose at least 1 of --disks, and at most {MEMBERS_MAX} on all nodes together"),
+        ));
+    }
+    let last = usize::from(port_base) + ports_per_node(disks) * nodes;
     if port_base == 0 || last > usize::from(u16::MAX) {
         return Err(Failure::usage(
             format!("there are not enough ports above {port_base} for {nodes} nodes"),
@@ -171,7 +197,8 @@ impl DevCluster {
 
     /// `dev.json` has the first secrets. The nodes that were up at a replacement have the current ones.
     fn newest_file(&self, name: &str) -> Option<String> {
-        let paths = self.nodes().into_iter().map(|node| node.data().join(name));
+        let disks = self.nodes().into_iter().flat_map(|node| node.disks());
+        let paths = disks.map(|disk| disk.path.join(name));
         let newest = paths.max_by_key(|path| path.metadata().and_then(|found| found.modified()).ok())?;
         Some(std::fs::read_to_string(newest).ok()?.trim().to_owned())
     }
@@ -211,7 +238,7 @@ impl DevCluster {
 
     /// Makes room for one more node, and returns its number.
     pub fn grow(&mut self) -> Result<usize, Failure> {
-        check_size(self.state.nodes + 1, self.state.port_base)?;
+        check_size(self.state.nodes + 1, self.state.disks, self.state.port_base)?;
         self.state.nodes += 1;
         Ok(self.state.nodes - 1)
     }
@@ -227,14 +254,16 @@ impl DevCluster {
     }
 
     pub fn node(&self, index: usize) -> DevNode {
-        // `DevState::new` has checked that all ports fit.
-        let first = self.state.port_base + PORTS_PER_NODE * u16::try_from(index).unwrap_or(u16::MAX / PORTS_PER_NODE);
+        let first = usize::from(self.state.port_base) + ports_per_node(self.state.disks) * index;
+        // `check_size` has checked that all ports fit.
+        let first = u16::try_from(first).unwrap_or_default();
         DevNode {
             index,
             dir: self.dir.join(format!("node-{index}")),
             s3_port: first,
             rest_port: first + 1,
             node_port: first + 2,
+            disk_count: self.state.disks,
         }
     }
 
@@ -330,6 +359,17 @@ mod tests {
             .collect();
         assert_eq!(ports, [(9000, 9001, 9002), (9010, 9011, 9012), (9020, 9021, 9022)]);
         assert_eq!(cluster.s3_endpoint(&cluster.node(1)), "http://127.0.0.1:9010");
+    }
+
+    #[test]
+    fn many_disks_widen_the_ports_of_a_node_and_count_as_members() {
+        let state = |disks| DevState::new(3, 9000, false, false).expect("valid").with_disks(disks);
+        let second_s3_port = |disks| {
+            let (dir, state) = ("/x".into(), state(disks).expect("fits"));
+            DevCluster { dir, state }.node(1).s3_port
+        };
+        assert_eq!([4, 5, 12, 85].map(second_s3_port), [9010, 9020, 9030, 9180]);
+        assert!([0, 86, usize::MAX].into_iter().all(|disks| state(disks).is_err()));
     }
 
     #[test]

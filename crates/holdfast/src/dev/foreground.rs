@@ -115,6 +115,9 @@ fn reopen(cluster: DevCluster, args: &StartArgs) -> Result<DevCluster, Failure> 
     if args.nodes.is_some_and(|nodes| nodes != state.nodes) {
         return mismatch("nodes:", state.nodes.to_string());
     }
+    if args.disks.is_some_and(|disks| disks != state.disks) {
+        return mismatch("disks on each node:", state.disks.to_string());
+    }
     if args.port_base.is_some_and(|port| port != state.port_base) {
         return mismatch("the port base", state.port_base.to_string());
     }
@@ -146,6 +149,7 @@ fn create_cluster(dir: &Path, args: &StartArgs) -> Result<DevCluster, Failure> {
         args.tls,
         args.unsafe_no_sync,
     )?
+    .with_disks(args.disks.unwrap_or(1))?
     .with_settings(&args.set)?;
     let cluster = DevCluster::create(dir, state)?;
     if cluster.state.tls {
@@ -195,7 +199,10 @@ fn print_ready(
         (false, true) => "Ctrl-C, which also removes the data".to_owned(),
         (false, false) => "Ctrl-C; the data is kept".to_owned(),
     };
-    let mut lines = vec![format!("{} nodes ready", nodes.len())];
+    let mut lines = vec![match state.disks {
+        1 => format!("{} nodes ready", nodes.len()),
+        disks => format!("{} nodes ready, each with {disks} disks", nodes.len()),
+    }];
     for ((node, s3), (rest, pid)) in nodes.iter().zip(&s3).zip(rest.iter().zip(pids)) {
         lines.push(format!("  {:8}  S3 {s3}   REST {rest}   pid {pid}", node.name()));
     }

@@ -78,11 +78,19 @@ pub struct StartArgs {
     /// Number of nodes [default: 3, or those of the cluster in DIR]
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
+    /// Disks of each node [default: 1, or those of the cluster in DIR]
+    ///
+    /// With several, each node is a host of its own, and its disks are DIR/node-I/data/d1, d2 and so on.
+    #[arg(long, value_name = "N")]
+    pub disks: Option<usize>,
     /// Directory of the cluster. Without it, a temporary directory is used and removed at the end
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// S3 port of node 0. Node i uses the ports P+10i for S3, P+10i+1 for REST, and P+10i+2 for
     /// other nodes [default: 9000]
+    ///
+    /// Each disk takes two ports from P+10i+2 on. The step of 10 grows to 20 with 5 disks, to 30 with
+    /// 10, and so on.
     #[arg(long, value_name = "P")]
     pub port_base: Option<u16>,
     /// Write endpoints, keys and process ids to this file, for a shell to read with `. FILE`

@@ -13,7 +13,23 @@ pub struct DevNode {
     pub dir: PathBuf,
     pub s3_port: u16,
     pub rest_port: u16,
+    /// That of its first disk.
     pub node_port: u16,
+    pub disk_count: usize,
+}
+
+/// A data directory of a node. Each is a member of the cluster.
+pub struct DevDisk {
+    pub path: PathBuf,
+    pub node_port: u16,
+    /// The REST port that reaches only this member.
+    pub rest_port: u16,
+}
+
+impl DevDisk {
+    pub fn has_left(&self) -> bool {
+        holdfast_node::identity::is_removed(&self.path)
+    }
 }
 
 /// How a node gets into the cluster.
@@ -41,36 +57,58 @@ impl DevNode {
         self.dir.join("log")
     }
 
-    pub fn data(&self) -> PathBuf {
-        self.dir.join("data")
+    pub fn disks(&self) -> Vec<DevDisk> {
+        let data = self.dir.join("data");
+        if self.disk_count == 1 {
+            return vec![DevDisk {
+                path: data,
+                node_port: self.node_port,
+                rest_port: self.rest_port,
+            }];
+        }
+        let disk = |(number, node_port): (usize, u16)| DevDisk {
+            path: data.join(format!("d{number}")),
+            node_port,
+            rest_port: node_port + 1,
+        };
+        let node_ports = (self.node_port..=u16::MAX).step_by(2);
+        (1..=self.disk_count).zip(node_ports).map(disk).collect()
     }
 
     /// The file in which a founder writes its join token.
     pub fn token_file(&self) -> PathBuf {
-        self.data().join(crate::server::JOIN_TOKEN_FILE)
+        self.disks()[0].path.join(crate::server::JOIN_TOKEN_FILE)
     }
 
     pub fn is_member(&self) -> bool {
-        holdfast_node::identity::directory(&self.data()).exists()
+        let has_identity = |disk: &DevDisk| holdfast_node::identity::directory(&disk.path).exists();
+        self.disks().iter().any(has_identity)
     }
 
     pub fn has_left(&self) -> bool {
-        holdfast_node::identity::is_removed(&self.data())
+        self.disks().iter().all(DevDisk::has_left)
     }
 
     pub fn write_config(&self, cluster: &DevCluster, part: &BootstrapRole<'_>) -> Result<(), Failure> {
-        make_dir(&self.dir)?;
+        // The server would expand braces in a path that does not exist.
+        self.disks().iter().try_for_each(|disk| make_dir(&disk.path))?;
         write_secret(&self.config(), &self.config_text(cluster, part))
     }
 
     fn config_text(&self, cluster: &DevCluster, part: &BootstrapRole<'_>) -> String {
         let state = &cluster.state;
+        let disks = self.disks();
+        let paths: Vec<String> = disks.iter().map(|disk| disk.path.to_string_lossy().into()).collect();
+        let (data, host) = match &paths[..] {
+            // The nodes of one host share the throttle for moving data.
+            [only] => (text("data", only), "localhost".to_owned()),
+            _ => (format!("data = {}", toml::Value::from(paths)), self.name()),
+        };
         let mut lines = vec![
             "# Written by `holdfast dev`.".to_owned(),
-            text("data", &self.data().to_string_lossy()),
+            data,
             text("name", &self.name()),
-            // The nodes of one host share the throttle for moving data.
-            text("host", "localhost"),
+            text("host", &host),
             text("s3_bind", &format!("127.0.0.1:{}", self.s3_port)),
             text("rest_bind", &format!("127.0.0.1:{}", self.rest_port)),
             text("node_bind", &format!("127.0.0.1:{}", self.node_port)),
@@ -82,8 +120,11 @@ impl DevNode {
             // All nodes share one disk, so each gets the same share.
             text("capacity", "1TB"),
         ];
+        if self.disk_count > 1 {
+            lines.push("allow_shared_disk = true".to_owned());
+        }
         match part {
-            BootstrapRole::Founder => lines.push(format!("found = {}", state.nodes)),
+            BootstrapRole::Founder => lines.push(format!("found = {}", state.nodes * state.disks)),
             BootstrapRole::Joiner { founder, token } => {
                 lines.push(text("join", &format!("127.0.0.1:{founder}")));
                 lines.push(text("token", token));
@@ -122,6 +163,26 @@ mod tests {
     use crate::dev::cluster::DevState;
 
     #[test]
+    fn a_node_with_disks_is_a_host_whose_workers_have_the_ports_that_dev_expects() {
+        let state = DevState::new(2, 9000, false, false).and_then(|state| state.with_disks(5));
+        let cluster = DevCluster {
+            dir: "/x".into(),
+            state: state.expect("valid"),
+        };
+        let node = cluster.node(1);
+        let settings = toml::from_str(&node.config_text(&cluster, &BootstrapRole::Founder));
+        let config = crate::config::resolve(settings.expect("reads back")).expect("valid");
+        assert!(matches!(
+            config.bootstrap,
+            crate::config::BootstrapMode::Found { members: 10, .. }
+        ));
+        let (disk, worker) = (&node.disks()[4], config.for_disk(4));
+        assert_eq!((&worker.data, worker.node_bind.port()), (&disk.path, disk.node_port));
+        assert_eq!(worker.host, "node-1");
+        assert_eq!(worker.worker.expect("a worker").rest_bind.port(), disk.rest_port);
+    }
+
+    #[test]
     fn the_configuration_is_one_that_the_server_reads() {
         let state = DevState::new(3, 9000, true, true).expect("valid");
         let cluster = DevCluster {
@@ -138,7 +199,7 @@ mod tests {
         ] {
             let written = cluster.node(1).config_text(&cluster, &part);
             let settings: crate::config::NodeSettings = toml::from_str(&written).expect("reads back");
-            assert_eq!(settings.data, Some(vec![cluster.node(1).data()]));
+            assert_eq!(settings.data, Some(vec![cluster.node(1).dir.join("data")]));
             let config = crate::config::resolve(settings).expect("valid");
             assert_eq!(config.rest_advertise, "https://127.0.0.1:9011");
             assert!(config.unsafe_no_sync);

@@ -15,6 +15,8 @@ use crate::failure::{Changes, Exit, Failure};
 
 /// Recovery of a large store takes longest.
 const READY_WITHIN: Duration = Duration::from_secs(120);
+/// How long a node that serves waits for its other disks. A failed disk must not keep it from starting.
+const OTHER_DISKS_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct ReadinessProbe {
@@ -41,7 +43,12 @@ impl ReadinessProbe {
 
     /// If the node is not ready, the error says why.
     pub async fn check(&self, cluster: &DevCluster, node: &DevNode) -> Result<(), ReadinessError> {
-        let url = format!("{}/health/ready", cluster.rest_endpoint(node));
+        self.check_port(cluster, node.rest_port).await
+    }
+
+    /// The same for the REST port of one disk.
+    pub async fn check_port(&self, cluster: &DevCluster, rest_port: u16) -> Result<(), ReadinessError> {
+        let url = format!("{}://127.0.0.1:{rest_port}/health/ready", cluster.state.scheme());
         match self.http.get(url).timeout(Duration::from_secs(2)).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => {
@@ -72,7 +79,7 @@ impl ReadinessProbe {
         let until = Instant::now() + READY_WITHIN;
         loop {
             match self.check(cluster, node).await {
-                Ok(()) => return Ok(()),
+                Ok(()) => break,
                 Err(_) if !process.runs(&node.config()) => return Err(ended_while_starting(node)),
                 Err(reason) if Instant::now() > until => {
                     return Err(Failure::new(
@@ -91,6 +98,14 @@ impl ReadinessProbe {
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
+        let until = Instant::now() + OTHER_DISKS_WITHIN;
+        for disk in node.disks().iter().filter(|_| node.disk_count > 1) {
+            while !disk.has_left() && Instant::now() < until && self.check_port(cluster, disk.rest_port).await.is_err()
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -168,7 +168,12 @@ async fn ask_for_token(cluster: &DevCluster) -> Result<(u16, String), Failure> {
     while !members.is_empty() && Instant::now() < until {
         for member in &members {
             if let Some(token) = probe.join_token(cluster, member).await {
-                return Ok((member.node_port, token));
+                // The first disk may be idle.
+                for disk in member.disks() {
+                    if member.disk_count == 1 || probe.check_port(cluster, disk.rest_port).await.is_ok() {
+                        return Ok((disk.node_port, token));
+                    }
+                }
             }
         }
         sleep(Duration::from_millis(100)).await;
@@ -262,7 +267,11 @@ fn stop_started(started: Vec<StartedNode>, failure: Failure) -> Failure {
 
 /// Finds a port in use before the node does, which could only log it.
 fn check_ports(node: &DevNode) -> Result<(), Failure> {
-    for port in [node.s3_port, node.rest_port, node.node_port] {
+    let of_disks = node
+        .disks()
+        .into_iter()
+        .flat_map(|disk| [disk.node_port, disk.rest_port]);
+    for port in [node.s3_port, node.rest_port].into_iter().chain(of_disks) {
         TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
             Failure::new(
                 format!("port {port} of {} cannot be opened: {error}", node.name()),
