@@ -24,7 +24,7 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
         let what = format!("no space can be freed while {} is down", down.name);
         return Err(Failure::new(what, "start all nodes, and run the command again").exit(Exit::Unavailable));
     }
-    let endpoints = MemberEndpoints::find(args).await?;
+    let endpoints = MemberEndpoints::find(args, &cluster).await?;
     let mut out = Printer::for_changes(json);
     let (mut waits_s, mut failed) = (Vec::new(), None);
     for member in &cluster.members {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use holdfast_client::connection::Url;
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::cluster::MemberJson;
+use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use tokio::time::timeout;
 
 use crate::commands::connection::RestArgs;
@@ -21,9 +21,12 @@ pub struct MemberEndpoints<'a> {
 }
 
 impl<'a> MemberEndpoints<'a> {
-    pub async fn find(args: &'a RestArgs) -> Result<Self, Failure> {
+    pub async fn find(args: &'a RestArgs, cluster: &ClusterJson) -> Result<Self, Failure> {
         let asked = args.endpoints()?.into_iter().map(|endpoint| node_at(args, endpoint));
-        let given = join_all(asked).await.into_iter().flatten().collect();
+        let answered = join_all(asked).await.into_iter().flatten();
+        let given = answered
+            .filter(|(id, endpoint)| !may_be_shared(cluster, id, endpoint))
+            .collect();
         Ok(Self { args, given })
     }
 
@@ -34,6 +37,20 @@ impl<'a> MemberEndpoints<'a> {
         let endpoint = given.map(|(_, endpoint)| endpoint.clone()).or_else(advertised);
         endpoint.map(|endpoint| self.args.client_at(vec![endpoint])).transpose()
     }
+}
+
+/// Whether another worker may answer the next request to the endpoint at which this member has answered (rule K4).
+/// Only a worker's own port, which it advertises, always leads to it.
+fn may_be_shared(cluster: &ClusterJson, id: &str, endpoint: &Url) -> bool {
+    cluster
+        .members
+        .iter()
+        .find(|member| member.id == id)
+        .is_some_and(|member| {
+            let is_sibling = |other: &MemberJson| other.id != id && other.host == member.host && other.s3 == member.s3;
+            let is_own_port = Url::parse(&member.rest).is_ok_and(|own| own.port() == endpoint.port());
+            cluster.members_are_disks && cluster.members.iter().any(is_sibling) && !is_own_port
+        })
 }
 
 /// The id of the node that answers at an endpoint.

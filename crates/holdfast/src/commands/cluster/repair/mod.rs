@@ -112,7 +112,7 @@ async fn find(args: &RepairArgs) -> Result<Vec<RepairingNode>, Failure> {
         )
         .exit(Exit::NotFound));
     }
-    let endpoints = MemberEndpoints::find(&args.rest).await?;
+    let endpoints = MemberEndpoints::find(&args.rest, &cluster).await?;
     let mut needs_checker = true;
     let watched = members.into_iter().map(|member| {
         let rest = endpoints.client_of(member)?;
