@@ -365,7 +365,9 @@ class MemberUpdate(TypedDict):
 
 
 class ChangeRequest(TypedDict):
-    """A change of the layout. Members are given by name or id. All parts are made at once"""
+    """A change of the layout. Members are given by name or id. Except in `replace`, `host:NAME` stands for the members of a host. All
+    parts are made at once
+    """
     add: NotRequired[list[str]]
     based_on: NotRequired[str | None]
     cancel: NotRequired[bool]
@@ -382,7 +384,8 @@ class ChangeRequest(TypedDict):
 
 
 class FailureTolerance(TypedDict):
-    """Any so many nodes, or else zones, may fail while all buckets serve. Members that are down have been subtracted"""
+    """Any so many nodes, or else hosts, or else zones, may fail while all buckets serve. Members that are down have been subtracted"""
+    hosts: int
     nodes: int
     zones: int
 
@@ -405,6 +408,7 @@ class PreviewedMember(TypedDict):
     edited: bool
     fits: bool
     free_bytes: NotRequired[int | None]
+    host: str
     id: str
     name: str
     receives_bytes: int
@@ -425,6 +429,7 @@ class ChangePreview(TypedDict):
     bytes: int
     duration_s: NotRequired[int | None]
     members: list[PreviewedMember]
+    members_are_disks: bool
     moves: list[PlannedMove]
     partitions_at_risk: list[int]
     partitions_outdated: list[int]
@@ -897,6 +902,7 @@ class Keys(TypedDict):
 class Placed(TypedDict):
     """A member of the layout"""
     capacity_bytes: NotRequired[int | None]
+    host: NotRequired[str | None]
     id: str
     name: NotRequired[str | None]
     zone: NotRequired[str | None]
@@ -907,6 +913,7 @@ class Layout(TypedDict):
     epoch: int
     lists: list[list[int]]
     members: list[Placed]
+    members_are_disks: bool
     partition_bits: int
     status: Success
 
@@ -923,6 +930,7 @@ class MemberShare(TypedDict):
     bytes_left: NotRequired[int | None]
     capacity_bytes: int
     done: NotRequired[bool | None]
+    host: str
     id: str
     name: str
     rest: str
@@ -950,12 +958,14 @@ class LayoutStatus(TypedDict):
     buckets: list[BucketCopies]
     epoch: int
     members: list[MemberShare]
+    members_are_disks: bool
     move_bytes_per_s: int
     progress: ChangeProgress
     replace_after_s: int
     settings: str
     stamp: str
     status: Success
+    throttle_per_disk: bool
 
 
 class Retention(TypedDict):
@@ -1000,7 +1010,9 @@ class Maintained(TypedDict):
     """The maintenance state of a member"""
     maintenance: bool
     member: Node
+    members: list[Node]
     status: Success
+    warning: NotRequired[str | None]
 
 
 class Version(TypedDict):
@@ -1878,11 +1890,11 @@ class Checked(TypedDict):
 
 
 FindingKind: TypeAlias = Literal[
-    "data_loss", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "node_down", "disk_stalled",
-    "disk_full", "change_stuck", "refilling", "clock_off", "event_queue_full", "maintenance", "changing", "copies_missing", "catching_up",
-    "writes_waiting", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished",
-    "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
-    "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "data_loss", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "node_down", "disk_failed",
+    "disk_stalled", "disk_full", "change_stuck", "refilling", "clock_off", "event_queue_full", "maintenance", "changing", "copies_missing",
+    "catching_up", "writes_waiting", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
+    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
+    "repairing", "single_copy", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -1900,6 +1912,20 @@ class Forgetting(TypedDict):
     bytes: int
     held_because: NotRequired[str | None]
     held_by: NotRequired[Node | None]
+
+
+IdleDiskCause: TypeAlias = Literal["failed", "hung", "full", "not_mounted", "refused", "retired", "removed", "waiting"]
+
+
+class IdleDisk(TypedDict):
+    """A data directory that no member serves"""
+    cause: IdleDiskCause
+    error: str
+    host: str
+    member: NotRequired[Node | None]
+    path: str
+    since: NotRequired[str | None]
+    what_to_do: str
 
 
 Many: TypeAlias = Literal["many"]
@@ -1941,9 +1967,11 @@ class Member(TypedDict):
     disk_full: bool
     facts: NotRequired[Facts | None]
     hints_owed: int
+    host: str
     id: str
     maintenance: bool
     name: str
+    path: NotRequired[str | None]
     refill: NotRequired[RefillProgress | None]
     registered_with: NotRequired[RegisteredWith | None]
     rest: str
@@ -1971,13 +1999,16 @@ class View(TypedDict):
     findings: list[Finding]
     forgetting: Forgetting
     headline: str
+    idle_disks: list[IdleDisk]
     level: Literal["good", "watch", "alarm"]
     members: list[Member]
+    members_are_disks: bool
     node: Node
     partitions: int
     role: Literal["node", "gateway"]
     sentence: str
     status: Success
+    tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
     stats: dict[str, Figures]
@@ -2087,13 +2118,16 @@ class Cluster(TypedDict):
     findings: list[Finding]
     forgetting: Forgetting
     headline: str
+    idle_disks: list[IdleDisk]
     level: Literal["good", "watch", "alarm"]
     members: list[Member]
+    members_are_disks: bool
     node: Node
     partitions: int
     role: Literal["node", "gateway"]
     sentence: str
     status: Success
+    tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
 
