@@ -65,11 +65,11 @@ def test_a_failed_disk_shows_in_its_bay_and_a_host_is_one_name(machines, opened,
         pulled = work / "b/d3"
         pulled.rename(work / "b/pulled")
         pulled.touch()
-        idle = b.wait_for_idle_disk(pulled, "not_mounted", "failed", "refused")
+        idle = b.wait_for(b.status, lambda status: status["idle_disks"])["idle_disks"][0]
         page.reload()
         host = page.get_by_role("region", name="Host b")
         expect(host).to_contain_text("3 of 4 disks up")
-        expect(host.locator(".bay.alarm")).to_contain_text(f"{pulled}")
+        expect(host.locator(".bay.alarm code")).to_have_attribute("title", f"{pulled}")
         expect(host.locator(".bay.alarm").get_by_role("link")).to_have_text(idle["member"]["name"])
         expect(host.locator(".problem")).to_contain_text("What to do:")
         expect(page.get_by_role("main")).to_contain_text("The next failure of a disk can make requests fail.")
@@ -99,7 +99,7 @@ def test_hosts_of_twelve_disks_stay_readable(cluster, opened, hosts):
         invented.serve_disks(page, hosts)
         browser.sign_in(page, cluster.environment["AWS_ACCESS_KEY_ID"], cluster.environment["AWS_SECRET_ACCESS_KEY"])
         expect(page.locator(".host-mark")).to_have_count(hosts)
-        expect(page.locator(".host-mark[data-level=alarm]")).to_have_text("store-211 of 12 up")
+        expect(page.locator(".host-mark[data-level=alarm]")).to_have_text("store-211 of 12 disks")
         inspect(page, f"disks-{hosts}-ring")
 
         page.goto("/console/")

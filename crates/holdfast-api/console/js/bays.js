@@ -6,6 +6,12 @@ import { bytes, percent, rate } from "./format.js";
 import { census, hostState, hostsOf, idleNote, maintenanceButton } from "./hosts.js";
 import { paths } from "./router.js";
 
+/** Two lines of a bay hold this many characters. */
+const PATH_CHARACTERS_MAX = 36;
+
+/** @param {string} path The paths of one host differ in their ends, so those stay. */
+const shortened = (path) => (path.length > PATH_CHARACTERS_MAX ? `…${path.slice(1 - PATH_CHARACTERS_MAX)}` : path);
+
 /**
  * @typedef {import("./hosts.js").View} View
  * @typedef {import("./hosts.js").Member} Member
@@ -57,6 +63,6 @@ function bayItem(view, { member, path, level, word }) {
   return h("li", { class: `bay ${level}` },
     h("div", { class: "row" }, member ? h("a", { href: paths.node(member.name) }, member.name) : h("span", { class: "dim" }, "no member"),
       state(level, word)),
-    h("code", { class: "dim" }, path ?? "path unknown"),
+    h("code", { class: "dim", title: path }, path ? shortened(path) : "path unknown"),
     total > 0 && [meter(used / total), h("span", { class: "dim small" }, `${percent(used / total)} of ${bytes(total)}`)]);
 }

@@ -116,7 +116,7 @@ export const hostPath = (name) => `/console/nodes?${new URLSearchParams({ host: 
 export function idleNote(idle) {
   const advice = `What to do: ${idle.what_to_do}.`.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
   return h("div", { class: `${isUnused(idle) ? "attention" : "problem"} break` },
-    h("strong", {}, `${idle.path}: ${causeOf(idle)}`, idle.since && h("span", { class: "dim small" }, ` ${ago(idle.since)}`)),
+    h("strong", {}, `${idle.path}: ${causeOf(idle)}`, idle.since && h("span", { class: "dim small" }, ago(idle.since))),
     idle.error && h("p", { class: "mono" }, idle.error), h("p", {}, advice));
 }
 

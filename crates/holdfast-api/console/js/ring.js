@@ -172,7 +172,7 @@ export function ring(layout, { onFocus }) {
         const [level, words] = hostState(host);
         for (const mark of hostMarks.filter((one) => one.dataset.host === host.name)) {
           mark.dataset.level = level;
-          mark.querySelector(".state-word").textContent = level === "away" ? "maintenance" : words.replace(/ disks? up$/, " up");
+          mark.querySelector(".state-word").textContent = level === "away" ? "maintenance" : words.replace(/ up$/, "");
         }
       }
       before = beads(owed, byId, before, (from, to) => shown.homeward(byId.get(from).index, byId.get(to).index));
