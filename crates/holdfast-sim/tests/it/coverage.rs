@@ -7,7 +7,7 @@ use holdfast_sim::seed::RunOptions;
 
 /// These seeds together meet every situation. If their runs change, the test goes on with other
 /// seeds and takes longer.
-const FIRST: [u64; 6] = [2, 3, 7, 10, 35, 149];
+const FIRST: [u64; 7] = [2, 3, 7, 10, 13, 35, 149];
 const SEEDS_MAX: u64 = 500;
 
 #[test]
