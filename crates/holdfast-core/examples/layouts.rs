@@ -51,9 +51,9 @@ fn print_row(nodes: usize, zones: usize) {
     let founded: Lists = (0..1 << PARTITION_BITS).map(list).collect();
 
     members.push(member(nodes));
-    let (grown, join_time) = timed(&founded, &members);
+    let (grown, join_time) = timed(|| rebalance(&founded, &members));
     let left = members.remove(nodes % zones);
-    let (shrunk, leave_time) = timed(&grown, &members);
+    let (shrunk, leave_time) = timed(|| rebalance(&grown, &members));
 
     let fullest = members.iter().map(|member| load(&shrunk, member)).max().unwrap_or(0);
     println!(
@@ -88,15 +88,13 @@ fn print_disks_row(disks: usize, partition_bits: u8) {
         capacity_bytes: 1 << 40,
     };
     let mut members: Vec<Member> = (0..disks).map(disk).collect();
-    let begun = Instant::now();
-    let layout = Layout::new(members.clone(), partition_bits);
-    let founding_time = begun.elapsed();
+    let (layout, founding_time) = timed(|| Layout::new(members.clone(), partition_bits));
     let list = |partition| layout.preference_list(partition).collect();
     let founded: Lists = layout.partitions().map(list).collect();
     let fullest = members.iter().map(|member| load(&founded, member)).max().unwrap_or(0);
 
     let dead = members.remove(0).id;
-    let (shrunk, removal_time) = timed(&founded, &members);
+    let (shrunk, removal_time) = timed(|| rebalance(&founded, &members));
     let (mut sources, mut targets) = (BTreeSet::<NodeId>::new(), BTreeSet::<NodeId>::new());
     for (old, new) in founded.iter().zip(&shrunk).filter(|(old, _)| old[..N].contains(&dead)) {
         sources.extend(old[..N].iter().filter(|id| **id != dead));
@@ -122,9 +120,16 @@ fn print_disks_row(disks: usize, partition_bits: u8) {
     );
 }
 
-fn timed(old: &Lists, members: &[Member]) -> (Lists, Duration) {
-    let begun = Instant::now();
-    (rebalance(old, members), begun.elapsed())
+/// A result and its time. Linux tells the thread's CPU time, which other programs do not lengthen.
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let cpu_time = || {
+        let line = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+        Some(Duration::from_nanos(line.split(' ').next()?.parse().ok()?))
+    };
+    let (cpu_before, begun) = (cpu_time(), Instant::now());
+    let result = work();
+    let used = cpu_time().zip(cpu_before).map(|(after, before)| after - before);
+    (result, used.unwrap_or_else(|| begun.elapsed()))
 }
 
 /// Of how many partitions a member is a home.

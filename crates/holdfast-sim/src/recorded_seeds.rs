@@ -14,7 +14,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::RequestIdIgnored, 0),
     (Planted::ClaimLeftOut, 4),
     (Planted::GatewayGrantsLate, 200),
-    (Planted::HintStruckOffUnseen, 13),
+    (Planted::HintStruckOffUnseen, 11),
     (Planted::HintGivenUp, 81),
     (Planted::SiblingDropped, 0),
     (Planted::DamagedIsAbsent, 0),
