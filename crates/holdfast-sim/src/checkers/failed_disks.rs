@@ -36,7 +36,13 @@ pub fn is_replaceable(layout: &Layout, dead: NodeId, n: u8) -> bool {
     let now = spread(&layout.serving().collect::<Vec<_>>());
     let does_no_harm = |spare: Option<&Member>| {
         let then: Vec<&Member> = layout.serving().filter(|other| other.id != dead).chain(spare).collect();
-        spread(&then).iter().zip(now).all(|(then, now)| *then >= now)
+        // Zones go before hosts, so among several zones two copies may share a host although there are enough.
+        let [_, zones, _] = spread(&then);
+        let hosts: BTreeSet<&str> = then.iter().map(|member| member.host.as_str()).collect();
+        let sites: BTreeSet<_> = then.iter().map(|member| (&member.zone, &member.host)).collect();
+        let has_zone_for_each_copy = zones == usize::from(n) && sites.len() == hosts.len();
+        let can_count_hosts = zones == 1 || has_zone_for_each_copy || hosts.len() == then.len();
+        can_count_hosts && spread(&then).iter().zip(now).all(|(then, now)| *then >= now)
     };
     let has_majority_left = layout.serving().count() > 2;
     let is_allowed = !layout.is_joint() && !layout.lacks_copies_of_removed();

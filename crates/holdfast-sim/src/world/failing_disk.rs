@@ -5,6 +5,7 @@
 
 use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::node::EndCause;
+use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::Effect;
@@ -125,7 +126,12 @@ impl World {
         let (victim, Some(changes)) = (&self.members[self.victim()], self.plan.changes) else {
             return false;
         };
-        let n = changes.copies_min.map_or(self.plan.n_with_locks(), |_| COPIES_MAX);
+        let n_known_to = |of: &SimulatedMachine| match &of.process {
+            Process::Up(node) => node.registry().buckets().map(|bucket| bucket.settings.n).max(),
+            _ => None,
+        };
+        let n_min = changes.copies_min.map_or(N_DEFAULT, |_| COPIES_MAX);
+        let n = self.members.iter().filter_map(n_known_to).fold(n_min, u8::max);
         let is_on = self.layout.settings().replace_after_ms == REPLACE_AFTER_MS;
         is_on
             && victim.is_dead
@@ -133,13 +139,15 @@ impl World {
             && failed_disks::is_replaceable(&self.layout, victim.id, n)
     }
 
-    /// Ends the wait for a replacement that has not come in time.
+    /// Ends the wait for a replacement that has not come in time, or is not possible after all.
     pub(super) fn check_replaced(&mut self, monitor: &mut Monitor) {
-        let is_overdue = (self.healed_us).is_some_and(|healed_us| healed_us + REPLACED_WITHIN_US <= self.now_us);
-        if !is_overdue || !self.awaits_replacement() {
-            return;
-        }
         let victim = self.victim();
+        let Some(healed_us) = self.healed_us.filter(|_| self.members[victim].is_dead) else {
+            return;
+        };
+        if !self.awaits_replacement() || self.now_us < healed_us + REPLACED_WITHIN_US {
+            return self.revive_if_awaited();
+        }
         // The run that failed may have been too short for the others to hear of it after an earlier goodbye.
         let has_heard_goodbye = |of: &SimulatedMachine| {
             let now = of.clock.read(self.now_us);
