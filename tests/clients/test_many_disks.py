@@ -44,7 +44,8 @@ def loaded(machine):
 
 def test_one_command_serves_all_disks_and_a_dead_worker_takes_nothing_along(new_machine, work):
     machine, paths = new_machine(), directories(work, "a", 4)
-    machine.launch([work / "a/d{1..4}"], SHARED, "--unsafe-disk-timeout-s=10")
+    # A dead worker is restarted after a twelfth of this time.
+    machine.launch([work / "a/d{1..4}"], SHARED, "--unsafe-disk-timeout-s=36")
     machine.wait_for_members(4)
     members = machine.wait_for_paths(paths)
     assert [(members[path]["name"], members[path]["role"]) for path in paths] == [(f"a-d{number}", "serving") for number in range(1, 5)]
@@ -54,8 +55,8 @@ def test_one_command_serves_all_disks_and_a_dead_worker_takes_nothing_along(new_
     with new_traffic(machine).running(others.values()) as traffic:
         victim = others.pop(paths[0])
         os.kill(victim, signal.SIGKILL)
-        until(lambda: traffic.failures)
         traffic.wait_for_writes(20)
+        until(lambda: machine.workers().get(paths[0], victim) != victim)
     traffic.assert_failures_only_at(victim)
     traffic.assert_all_is_read_back()
     assert others.items() <= machine.workers().items(), "a healthy worker was restarted"

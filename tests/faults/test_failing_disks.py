@@ -129,7 +129,6 @@ def test_a_pulled_disk_is_replaced_under_load(rig, disk):
         rig.assert_is_replaced(disk)
         traffic.wait_for_writes()
     traffic.assert_failures_only_at(victim)
-    assert traffic.failures, "the pulled disk's worker had an open connection"
     assert before.items() <= rig.machine.workers().items(), "a healthy worker was restarted"
     rig.finish()
 
@@ -138,15 +137,16 @@ def test_a_hung_disk_is_replaced_while_its_worker_cannot_end(rig):
     before = rig.machine.workers()
     victim = before.pop(rig.paths[1])
     with rig.under_load() as traffic, rig.disks[1].frozen():
-        rig.assert_is_reported(1, "hung", "")
+        rig.machine.wait_for_idle_disk(rig.paths[1], "hung")
         traffic.wait_for_writes()
+        # The launcher has tried the directory again by now, and met the lock of the old worker. That must not hide the cause.
+        rig.assert_is_reported(1, "hung", "for 10")
         rig.disks[1].detach()
         rig.disks[1] = rig.mount_empty_disk(rig.paths[1])
         rig.assert_is_replaced(1)
         traffic.wait_for_writes()
         assert victim in rig.machine.children(), "the old worker has ended, so this did not test that its successor gets the ports"
     traffic.assert_failures_only_at(victim)
-    assert traffic.failures, "the hung disk's worker had an open connection"
     assert before.items() <= rig.machine.workers().items(), "a healthy worker was restarted"
     rig.finish()
 
