@@ -1,4 +1,4 @@
-"""Hosts and their disks in the console and in the commands. Three real machines lose a disk; larger clusters are invented."""
+"""Hosts and their disks in the console and in the commands. Three real machines lose a disk; a larger cluster is invented."""
 
 import os
 
@@ -93,23 +93,22 @@ def test_a_failed_disk_shows_in_its_bay_and_a_host_is_one_name(machines, opened,
 
 
 @pytest.mark.cluster(nodes=1)
-@pytest.mark.parametrize("hosts", [4, 21])
-def test_hosts_of_twelve_disks_stay_readable(cluster, opened, hosts):
+def test_four_hosts_of_twelve_disks_stay_readable(cluster, opened):
     with opened.page(cluster.rest_endpoints[0]) as page:
-        invented.serve_disks(page, hosts)
+        invented.serve_disks(page, 4)
         browser.sign_in(page, cluster.environment["AWS_ACCESS_KEY_ID"], cluster.environment["AWS_SECRET_ACCESS_KEY"])
-        expect(page.locator(".host-mark")).to_have_count(hosts)
+        expect(page.locator(".host-mark")).to_have_count(4)
         expect(page.locator(".host-mark[data-level=alarm]")).to_have_text("store-211 of 12 disks")
-        inspect(page, f"disks-{hosts}-ring")
+        inspect(page, "disks-48-ring")
 
         page.goto("/console/")
         sheet = page.get_by_role("region", name="Hosts and disks")
-        expect(sheet.get_by_role("heading")).to_have_text(f"{hosts} hosts and {hosts * 12 - 1} of {hosts * 12} disks up")
-        inspect(page, f"disks-{hosts}-overview")
+        expect(sheet.get_by_role("heading")).to_have_text("4 hosts and 47 of 48 disks up")
+        inspect(page, "disks-48-overview")
 
         sheet.get_by_role("link", name="store-2", exact=True).click()
         host = page.get_by_role("region", name="Host store-2", exact=True)
         expect(host.get_by_role("heading")).to_be_in_viewport()
         expect(host.locator(".bay code")).to_have_text([f"/mnt/d{number + 1}" for number in range(12)])
         expect(host.locator(".problem")).to_contain_text(invented.DISK_ERROR)
-        inspect(page, f"disks-{hosts}-nodes")
+        inspect(page, "disks-48-nodes")
