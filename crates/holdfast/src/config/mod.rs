@@ -40,6 +40,7 @@ pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 pub use worker::DiskSlot;
 
 use crate::config::data_list::data_directories;
+use crate::config::resolve::resolve_in;
 use crate::failure::Failure;
 use crate::secret_file;
 
@@ -145,6 +146,8 @@ impl ServerConfig {
 #[derive(Serialize, Deserialize, Debug, Clone)]
 pub struct Sources {
     settings: NodeSettings,
+    /// Expanded only once, because the expansion depends on which paths exist at the time.
+    directories: Vec<PathBuf>,
     /// The id and the secret of MinIO's root user.
     minio_root: Option<(String, String)>,
     has_file: bool,
@@ -158,14 +161,14 @@ pub struct Sources {
 pub fn gather(args: ServerArgs, mut warnings: Vec<String>) -> Result<Sources, Failure> {
     let has_file = args.config.is_some();
     let (settings, minio_root) = merge_sources(args, &mut warnings)?;
-    let mut settings = settings.read_secret_files(&mut warnings)?;
+    let settings = settings.read_secret_files(&mut warnings)?;
     let directories = data_directories(settings.data.as_deref())?;
-    settings.data = Some(directories.clone());
     let has_identity = |data: &Path| holdfast_node::identity::directory(data).exists();
     let holds_member = || probe::answers_within(&directories, probe::TIMEOUT, has_identity).any(|(_, found)| found);
     Ok(Sources {
-        ignores_bootstrap: resolve(settings.clone()).is_err() && holds_member(),
+        ignores_bootstrap: resolve_in(directories.clone(), settings.clone()).is_err() && holds_member(),
         settings,
+        directories,
         minio_root: minio_root.map(|root| (root.id, root.secret)),
         has_file,
         warnings,
@@ -176,11 +179,12 @@ impl Sources {
     /// Reads no data directory, so a dead disk cannot block it.
     pub fn resolve(self) -> Result<ServerConfig, Failure> {
         let settings = self.settings;
-        let mut config = resolve(if self.ignores_bootstrap {
+        let used = if self.ignores_bootstrap {
             settings.clone().without_bootstrap()
         } else {
             settings.clone()
-        })?;
+        };
+        let mut config = resolve_in(self.directories, used)?;
         config.warnings.extend(self.warnings);
         // Release 0.1.0 promised that this secret admits no new node after the founding.
         config.join_secret_file = settings.cluster_secret_file.map(|path| JoinSecretFile {
@@ -250,6 +254,25 @@ mod tests {
         let sent = serde_json::to_string(&gathered).expect("serialises");
         let received: Sources = serde_json::from_str(&sent).expect("reads back");
         assert_eq!(received.resolve().expect("valid"), gathered.resolve().expect("valid"));
+    }
+
+    /// A worker once expanded the braces in the name of a directory that had been moved away, and
+    /// joined from a path that nobody had configured.
+    #[test]
+    fn a_literal_path_stays_literal_after_it_has_vanished() {
+        let data = std::env::temp_dir().join(format!("holdfast-{{a,b}}-{}", std::process::id()));
+        std::fs::create_dir_all(&data).expect("makes");
+        let args = ServerArgs {
+            config: None,
+            check: false,
+            settings: NodeSettings {
+                data: Some(vec![data.clone()]),
+                ..NodeSettings::default()
+            },
+        };
+        let gathered = gather(args, Vec::new()).expect("valid");
+        std::fs::remove_dir(&data).expect("removes");
+        assert_eq!(gathered.resolve().expect("valid").directories, [data]);
     }
 
     /// The operator may remove the secret from the settings once the cluster is founded.

@@ -1,7 +1,7 @@
 //! Turns settings into a configuration: fills in defaults and refuses contradictions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_api::http::{TlsFiles, TrustedProxies};
@@ -37,7 +37,13 @@ pub const SECRET_BYTES_MIN: usize = 16;
 /// A row of the registry holds secrets of a limited length.
 const SECRET_BYTES_MAX: usize = 128;
 
-pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
+pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
+    let directories = data_directories(settings.data.as_deref())?;
+    resolve_in(directories, settings)
+}
+
+/// The same, where `--data` has been expanded to `directories` already.
+pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
     let warnings = slips::correct(&mut settings);
     let bind = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let s3_bind = settings.s3_bind.unwrap_or(SocketAddr::new(bind, S3_PORT));
@@ -49,7 +55,6 @@ pub fn resolve(mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
             "give each a port of its own with --s3-bind, --rest-bind and --node-bind",
         ));
     }
-    let directories = data_directories(settings.data.as_deref())?;
     let tls = tls(&settings, &directories[0])?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let host = |bound: SocketAddr| advertised_host(settings.advertise.as_deref(), bound);

@@ -61,7 +61,8 @@ pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {
                 cluster.for_people(&rest),
             ]);
             for (path, state) in disks {
-                let name = format!("  {}", path.file_name().unwrap_or_default().to_string_lossy());
+                let disk = path.file_name().unwrap_or_default().to_string_lossy();
+                let name = format!("{}/{disk}", node.name());
                 rows.add([name, String::new(), state, String::new(), String::new()]);
             }
         }

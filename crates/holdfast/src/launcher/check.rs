@@ -10,7 +10,7 @@ use holdfast_node::escape::escape_control;
 
 use crate::config::{ServerConfig, probe};
 use crate::failure::Failure;
-use crate::launcher::directories::{Content, Directory, Verdict, check_start, inspect, judge};
+use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, inspect, judge};
 use crate::runtime::client_runtime;
 use crate::server::ports::open_failed;
 use crate::server::preflight::Preflight;
@@ -38,16 +38,16 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         check::print(&disk_line(&worker, directory, verdict))?;
         closed_ports.extend(try_own_ports(&worker));
         match verdict {
-            Verdict::Idle(refusal) if would_start => {
+            DiskVerdict::Idle(refusal) if would_start => {
                 let Failure { what, advice, .. } = refusal.failure(directory.path);
                 found.warnings.push(format!("{what}: {advice}"));
             }
-            Verdict::Idle(refusal) => found.errors.push(refusal.failure(directory.path)),
-            Verdict::Member => {
+            DiskVerdict::Idle(refusal) => found.errors.push(refusal.failure(directory.path)),
+            DiskVerdict::Member => {
                 found.try_identity(&worker);
                 found.errors.extend(master_key::check(&worker).err());
             }
-            Verdict::New => {}
+            DiskVerdict::New => {}
         }
     }
     // All members fail alike without the master key.
@@ -58,16 +58,16 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         let warning = format!("{}; the server of these directories is running", first.what);
         found.warnings.push(warning);
     }
-    client_runtime()?.block_on(found.try_cluster(config, !verdicts.contains(&Verdict::Member)));
+    client_runtime()?.block_on(found.try_cluster(config, !verdicts.contains(&DiskVerdict::Member)));
     check::report(found, json)
 }
 
-fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &Verdict) -> String {
+fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &DiskVerdict) -> String {
     let state = match (verdict, directory.inspection.map(|found| &found.content)) {
-        (Verdict::Idle(refusal), _) => format!("refused: {}", refusal.error),
-        (_, Some(Content::Member { cluster, .. })) => format!("a member of cluster {cluster}"),
-        (_, Some(Content::Founding)) => "founding or joining".to_owned(),
-        (_, Some(Content::Missing)) => "will be created".to_owned(),
+        (DiskVerdict::Idle(refusal), _) => format!("refused: {}", refusal.error),
+        (_, Some(DiskContent::Member { cluster, .. })) => format!("a member of cluster {cluster}"),
+        (_, Some(DiskContent::Founding)) => "founding or joining".to_owned(),
+        (_, Some(DiskContent::Missing)) => "will be created".to_owned(),
         _ => "empty".to_owned(),
     };
     let line = format!(
@@ -80,15 +80,16 @@ fn disk_line(worker: &ServerConfig, directory: &Directory, verdict: &Verdict) ->
     format!("{:16} {}\n", "disk", escape_control(&line))
 }
 
-fn try_own_ports(config: &ServerConfig) -> impl Iterator<Item = Failure> + use<> {
+/// Only the first failure, because one process usually holds all ports of a disk.
+fn try_own_ports(config: &ServerConfig) -> Option<Failure> {
     const FLAG: &str = "--node-bind";
-    let udp = UdpSocket::bind(config.node_bind).err();
-    let failures = [
-        try_tcp("node", FLAG, config.node_bind),
-        udp.map(|error| open_failed("UDP node", FLAG, config.node_bind, &error)),
-        (config.worker.as_ref()).and_then(|worker| try_tcp("disk's REST", FLAG, worker.rest_bind)),
-    ];
-    failures.into_iter().flatten()
+    let try_udp = || {
+        let error = UdpSocket::bind(config.node_bind).err()?;
+        Some(open_failed("UDP node", FLAG, config.node_bind, &error))
+    };
+    try_tcp("node", FLAG, config.node_bind)
+        .or_else(try_udp)
+        .or_else(|| try_tcp("disk's REST", FLAG, config.worker.as_ref()?.rest_bind))
 }
 
 fn try_tcp(port: &str, flag: &str, address: SocketAddr) -> Option<Failure> {
