@@ -65,10 +65,17 @@ impl ClusterHealth<'_> {
         } else {
             FindingKind::NodeDown.advice()
         };
+        let command = match down[..] {
+            [dead] => self.command_to_replace(dead),
+            _ => None,
+        };
         findings.extend((!down.is_empty()).then(|| HealthFinding {
             kind: FindingKind::NodeDown,
             text: self.down_members(&down),
-            advice: format!("{start}. {}", self.replacement_advice(&down)),
+            advice: match command {
+                Some(command) => format!("a new disk has joined in its place: run {command}"),
+                None => format!("{start}. {}", self.replacement_advice(&down)),
+            },
         }));
         for member in planned {
             findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));

@@ -184,9 +184,6 @@ impl ClusterHealth<'_> {
             return "For those that are lost for good, use `holdfast cluster replace` or `holdfast cluster remove`"
                 .to_owned();
         };
-        if let Some(command) = self.command_to_replace(dead) {
-            return format!("If a new disk was mounted in its place, run {command}");
-        }
         let name = self.argument(dead);
         if !self.layout.is_serving(dead.id) {
             return format!("If it is lost for good, run `holdfast cluster remove {name}`");
