@@ -31,12 +31,12 @@ pub struct StartOrder {
     pub sources: Sources,
     /// The directory's position in `--data`.
     pub index: usize,
-    pub entry: Entry,
+    pub entry: EntryMode,
 }
 
 /// How a worker gets into the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Entry {
+pub enum EntryMode {
     /// Its directory holds a member already.
     Member,
     /// It founds a cluster of so many disks.

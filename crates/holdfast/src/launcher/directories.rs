@@ -22,7 +22,7 @@ const REPLACE_DISK: &str = "check the kernel's log; if the disk is broken, mount
 
 /// What a directory holds.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub enum Content {
+pub enum DiskContent {
     /// Its worker would create it.
     Missing,
     Empty,
@@ -34,19 +34,19 @@ pub enum Content {
         is_removed: bool,
     },
     /// It cannot be read, or holds files that no worker may touch.
-    Unusable(Refusal),
+    Unusable(DiskRefusal),
 }
 
 /// Why a directory gets no worker.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct DiskRefusal {
     pub cause: IdleCause,
     /// Without the directory's own path.
     pub error: String,
     pub advice: String,
 }
 
-impl Refusal {
+impl DiskRefusal {
     fn new(cause: IdleCause, error: impl Into<String>, advice: &str) -> Self {
         Self {
             cause,
@@ -77,20 +77,20 @@ impl Refusal {
 /// One reading of a directory. For a missing one, it describes the nearest parent that exists.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
-    pub content: Content,
+    pub content: DiskContent,
     /// `None` only if the directory is unreadable.
     pub file_system: Option<FileSystem>,
     absolute_path: PathBuf,
     /// The path without links.
     real_path: PathBuf,
-    unwritable: Option<Refusal>,
+    unwritable: Option<DiskRefusal>,
 }
 
 /// Reads a directory. On a dead disk it may never return.
 pub fn inspect(path: &Path) -> Inspection {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     try_inspect(&absolute).unwrap_or_else(|error| Inspection {
-        content: Content::Unusable(Refusal::of_io(&error)),
+        content: DiskContent::Unusable(DiskRefusal::of_io(&error)),
         file_system: None,
         real_path: absolute.clone(),
         absolute_path: absolute,
@@ -109,17 +109,17 @@ fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
         content: if existing == path {
             read_content(path)?
         } else {
-            Content::Missing
+            DiskContent::Missing
         },
         file_system: Some(FileSystem::of(existing)?),
         absolute_path: path.to_owned(),
         real_path: existing.canonicalize()?.join(missing),
-        unwritable: writable.err().map(|error| Refusal::of_io(&error.into())),
+        unwritable: writable.err().map(|error| DiskRefusal::of_io(&error.into())),
     })
 }
 
-fn read_content(path: &Path) -> std::io::Result<Content> {
-    let refuse = |cause, error: String, advice| Content::Unusable(Refusal::new(cause, error, advice));
+fn read_content(path: &Path) -> std::io::Result<DiskContent> {
+    let refuse = |cause, error: String, advice| DiskContent::Unusable(DiskRefusal::new(cause, error, advice));
     let (mut is_founding, mut has_store) = (false, false);
     for entry in std::fs::read_dir(path)? {
         let name = entry?.file_name();
@@ -133,7 +133,7 @@ fn read_content(path: &Path) -> std::io::Result<Content> {
         has_store |= name == "store";
     }
     Ok(match NodeIdentity::load(path) {
-        Ok(Some(identity)) => Content::Member {
+        Ok(Some(identity)) => DiskContent::Member {
             cluster: identity.cluster.to_string(),
             node: identity.node.0,
             is_removed: is_removed(path),
@@ -143,8 +143,8 @@ fn read_content(path: &Path) -> std::io::Result<Content> {
             "it holds a store, but no identity".to_owned(),
             "restore its directory `identity` from a backup, or mount an empty disk there",
         ),
-        Ok(None) if is_founding => Content::Founding,
-        Ok(None) => Content::Empty,
+        Ok(None) if is_founding => DiskContent::Founding,
+        Ok(None) => DiskContent::Empty,
         Err(error) => refuse(IdleCause::Failed, error.to_string(), error.advice()),
     })
 }
@@ -162,7 +162,7 @@ impl<'a> Directory<'a> {
     /// The cluster and the id of a member that has not been removed.
     fn member(&self) -> Option<(&'a str, u64)> {
         match &self.inspection?.content {
-            Content::Member {
+            DiskContent::Member {
                 cluster,
                 node,
                 is_removed: false,
@@ -173,22 +173,22 @@ impl<'a> Directory<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum DiskVerdict {
     /// Its worker may start, as the member that it is.
     Member,
     /// Its worker may start, and must found or join first.
     New,
-    Idle(Refusal),
+    Idle(DiskRefusal),
 }
 
-fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> Verdict {
-    Verdict::Idle(Refusal::new(cause, error, advice))
+fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> DiskVerdict {
+    DiskVerdict::Idle(DiskRefusal::new(cause, error, advice))
 }
 
 /// The verdict on each directory, in the same order.
-pub fn judge(directories: &[Directory], allow_shared_disk: bool) -> Vec<Verdict> {
+pub fn judge(directories: &[Directory], allow_shared_disk: bool) -> Vec<DiskVerdict> {
     let cluster = own_cluster(directories);
-    let mut verdicts: Vec<Option<Verdict>> = (0..directories.len())
+    let mut verdicts: Vec<Option<DiskVerdict>> = (0..directories.len())
         .map(|index| judge_content(directories, index, cluster))
         .collect();
     // Empty directories come last, because every other worker has the older claim to its disk.
@@ -196,7 +196,7 @@ pub fn judge(directories: &[Directory], allow_shared_disk: bool) -> Vec<Verdict>
         let (None, Some(own)) = (&verdicts[index], directory.inspection) else {
             continue;
         };
-        let has_worker = |other: usize| matches!(verdicts[other], Some(Verdict::Member | Verdict::New));
+        let has_worker = |other: usize| matches!(verdicts[other], Some(DiskVerdict::Member | DiskVerdict::New));
         let others = (0..directories.len()).filter(|other| *other != index);
         let others: Vec<_> = others
             .filter_map(|other| Some((directories[other].inspection?, has_worker(other))))
@@ -223,29 +223,29 @@ fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
 }
 
 /// `None` for a missing or empty directory without a worker, whose verdict depends on its disk.
-fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&str>) -> Option<Verdict> {
+fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&str>) -> Option<DiskVerdict> {
     let directory = directories[index];
     if directory.is_running {
-        return Some(directory.member().map_or(Verdict::New, |_| Verdict::Member));
+        return Some(directory.member().map_or(DiskVerdict::New, |_| DiskVerdict::Member));
     }
     let Some(inspection) = directory.inspection else {
         return Some(idle(IdleCause::Hung, "it does not answer", REPLACE_DISK));
     };
     Some(match &inspection.content {
-        Content::Missing | Content::Empty => return None,
-        Content::Unusable(refusal) => Verdict::Idle(refusal.clone()),
-        Content::Founding => inspection.if_writable(Verdict::New),
-        Content::Member { is_removed: true, .. } => idle(
+        DiskContent::Missing | DiskContent::Empty => return None,
+        DiskContent::Unusable(refusal) => DiskVerdict::Idle(refusal.clone()),
+        DiskContent::Founding => inspection.if_writable(DiskVerdict::New),
+        DiskContent::Member { is_removed: true, .. } => idle(
             IdleCause::Removed,
             "it holds a member that was removed from its cluster",
             "erase the disk, or mount an empty one there",
         ),
-        Content::Member { cluster, .. } if own_cluster != Some(cluster) => idle(
+        DiskContent::Member { cluster, .. } if own_cluster != Some(cluster) => idle(
             IdleCause::Refused,
             format!("it belongs to cluster {cluster}, and other directories belong to another cluster"),
             "unmount the disks that came from elsewhere, or erase them",
         ),
-        Content::Member { .. } => {
+        DiskContent::Member { .. } => {
             let mut others = directories.iter().enumerate().filter(|(other, _)| *other != index);
             match others.find(|(_, other)| other.member() == directory.member()) {
                 // Neither starts, because we cannot tell which is the old copy.
@@ -254,14 +254,14 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
                     format!("it holds the same member as {}", twin.path.display()),
                     "unmount the copy, or the second mount of the same disk",
                 ),
-                None => inspection.if_writable(Verdict::Member),
+                None => inspection.if_writable(DiskVerdict::Member),
             }
         }
     })
 }
 
 /// `others` says for each other directory whether it has or gets a worker.
-fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_disk: bool) -> Verdict {
+fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_disk: bool) -> DiskVerdict {
     let mut workers = others
         .iter()
         .filter(|(_, has_worker)| *has_worker)
@@ -272,7 +272,7 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
         return idle(IdleCause::Refused, error, "correct --data, or the link");
     }
     let Some(disk) = own.file_system.as_ref().filter(|_| !allow_shared_disk) else {
-        return own.if_writable(Verdict::New);
+        return own.if_writable(DiskVerdict::New);
     };
     let is_on_disk = |other: &&Inspection| other.file_system.as_ref().is_some_and(|its| its.device == disk.device);
     let is_below_mount = |(other, _): &(&Inspection, bool)| other.absolute_path.starts_with(&disk.mount_point);
@@ -285,10 +285,10 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
         let parent = disk.mount_point.display();
         format!("the file system of {parent}, which is also the parent of other directories")
     } else {
-        return own.if_writable(Verdict::New);
+        return own.if_writable(DiskVerdict::New);
     };
     let error = match own.content {
-        Content::Missing => format!("it does not exist, and would lie on {place}"),
+        DiskContent::Missing => format!("it does not exist, and would lie on {place}"),
         _ => format!("it is empty, and lies on {place}"),
     };
     let advice = "mount a disk there; or, if it is meant to share a disk, add --allow-shared-disk";
@@ -296,20 +296,20 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
 }
 
 impl Inspection {
-    fn if_writable(&self, verdict: Verdict) -> Verdict {
-        self.unwritable.clone().map_or(verdict, Verdict::Idle)
+    fn if_writable(&self, verdict: DiskVerdict) -> DiskVerdict {
+        self.unwritable.clone().map_or(verdict, DiskVerdict::Idle)
     }
 }
 
 /// Fails if no directory is a usable member and one is refused. A cluster would otherwise be
 /// founded without a disk that the operator meant, or beside the one that a dead disk holds.
-pub fn check_start(directories: &[Directory], verdicts: &[Verdict]) -> Result<(), Failure> {
+pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Result<(), Failure> {
     let judged = directories.iter().zip(verdicts);
     let mut failures = judged.filter_map(|(directory, verdict)| match verdict {
-        Verdict::Idle(refusal) => Some(refusal.failure(directory.path)),
-        Verdict::Member | Verdict::New => None,
+        DiskVerdict::Idle(refusal) => Some(refusal.failure(directory.path)),
+        DiskVerdict::Member | DiskVerdict::New => None,
     });
-    let Some(first) = failures.next().filter(|_| !verdicts.contains(&Verdict::Member)) else {
+    let Some(first) = failures.next().filter(|_| !verdicts.contains(&DiskVerdict::Member)) else {
         return Ok(());
     };
     let others = match failures.count() {
@@ -326,7 +326,7 @@ mod tests {
 
     const ROOT: u8 = 0;
 
-    fn on(device: u8, content: Content) -> Option<Inspection> {
+    fn on(device: u8, content: DiskContent) -> Option<Inspection> {
         Some(Inspection {
             content,
             file_system: Some(FileSystem {
@@ -345,8 +345,8 @@ mod tests {
         found
     }
 
-    fn member(cluster: &str, node: u64) -> Content {
-        Content::Member {
+    fn member(cluster: &str, node: u64) -> DiskContent {
+        DiskContent::Member {
             cluster: cluster.to_owned(),
             node,
             is_removed: node == 0,
@@ -382,17 +382,25 @@ mod tests {
 
     #[test]
     fn a_first_start_needs_a_disk_for_each_directory() {
-        let own_disks = [on(1, Content::Empty), on(2, Content::Missing), on(3, Content::Founding)];
+        let own_disks = [
+            on(1, DiskContent::Empty),
+            on(2, DiskContent::Missing),
+            on(3, DiskContent::Founding),
+        ];
         assert!(judged(&own_disks, &[], false, &["New"; 3]));
-        let shared = [on(ROOT, Content::Missing), on(1, Content::Empty), on(1, Content::Empty)];
+        let shared = [
+            on(ROOT, DiskContent::Missing),
+            on(1, DiskContent::Empty),
+            on(1, DiskContent::Empty),
+        ];
         assert!(!judged(&shared, &[], false, &["root file", "New", "as /mnt/d1"]));
         assert!(judged(&shared, &[], true, &["New"; 3]));
-        assert!(!judged(&[on(1, Content::Empty), None], &[], true, &["New", "Hung"]));
+        assert!(!judged(&[on(1, DiskContent::Empty), None], &[], true, &["New", "Hung"]));
     }
 
     #[test]
     fn the_file_system_of_the_mount_points_is_no_disk() {
-        let unmounted = changed(on(2, Content::Empty), |found| {
+        let unmounted = changed(on(2, DiskContent::Empty), |found| {
             found.file_system.as_mut().expect("known").mount_point = "/mnt".into();
         });
         let found = [on(1, member("a", 1)), unmounted];
@@ -402,16 +410,16 @@ mod tests {
     #[test]
     fn a_member_starts_wherever_it_lies_and_whatever_the_others_are() {
         let found = [
-            on(1, Content::Empty),
+            on(1, DiskContent::Empty),
             on(1, member("a", 4)),
             on(ROOT, member("a", 1)),
             None,
             on(
                 3,
-                Content::Unusable(Refusal::of_io(&ErrorKind::PermissionDenied.into())),
+                DiskContent::Unusable(DiskRefusal::of_io(&ErrorKind::PermissionDenied.into())),
             ),
             changed(on(4, member("a", 2)), |found| {
-                found.unwritable = Some(Refusal::of_io(&ErrorKind::ReadOnlyFilesystem.into()));
+                found.unwritable = Some(DiskRefusal::of_io(&ErrorKind::ReadOnlyFilesystem.into()));
             }),
             on(5, member("a", 0)),
         ];
@@ -440,26 +448,34 @@ mod tests {
         let found = [on(1, member("a", 1)), on(2, member("a", 1)), on(3, member("a", 2))];
         assert!(judged(&found, &[], true, &["as /mnt/d1", "as /mnt/d0", "Member"]));
         assert!(judged(&found, &[1], true, &["as /mnt/d1", "Member", "Member"]));
-        let link = changed(on(1, Content::Empty), |found| found.real_path = "/mnt/d0".into());
-        assert!(!judged(&[on(1, Content::Empty), link], &[], true, &["New", "a link"]));
+        let link = changed(on(1, DiskContent::Empty), |found| found.real_path = "/mnt/d0".into());
+        assert!(!judged(
+            &[on(1, DiskContent::Empty), link],
+            &[],
+            true,
+            &["New", "a link"]
+        ));
     }
 
     #[test]
     fn an_inspection_tells_contents_apart_and_writes_nothing() {
         let path = std::env::temp_dir().join(format!("holdfast-inspect-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&path);
-        assert_eq!(inspect(&path).content, Content::Missing);
+        assert_eq!(inspect(&path).content, DiskContent::Missing);
         assert!(!path.exists());
         let with = |name: &str| {
             std::fs::create_dir_all(path.join(name)).expect("makes");
             inspect(&path).content
         };
-        assert_eq!(with("lost+found"), Content::Empty);
-        assert_eq!(with("identity.joining"), Content::Founding);
+        assert_eq!(with("lost+found"), DiskContent::Empty);
+        assert_eq!(with("identity.joining"), DiskContent::Founding);
         for (name, error) in [("store", "no identity"), ("identity", "missing"), ("photos", "photos")] {
-            assert!(matches!(with(name), Content::Unusable(why) if why.error.contains(error)));
+            assert!(matches!(with(name), DiskContent::Unusable(why) if why.error.contains(error)));
         }
         std::fs::remove_dir_all(&path).expect("cleans up");
-        assert!(matches!(inspect(Path::new("/dev/null")).content, Content::Unusable(_)));
+        assert!(matches!(
+            inspect(Path::new("/dev/null")).content,
+            DiskContent::Unusable(_)
+        ));
     }
 }

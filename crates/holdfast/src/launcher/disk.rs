@@ -12,7 +12,7 @@ use tracing::{error, info, warn};
 use crate::config::ServerConfig;
 use crate::failure::Failure;
 use crate::launcher::channel::{Order, StartOrder};
-use crate::launcher::directories::{Content, Directory, Inspection};
+use crate::launcher::directories::{Directory, DiskContent, Inspection};
 use crate::launcher::fault::DiskFault;
 use crate::launcher::process::{ProcessEvent, WorkerProcess};
 use crate::launcher::roster::Roster;
@@ -23,7 +23,7 @@ const STUCK_MAX: usize = 8;
 
 /// How far the process of a directory is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Stage {
+pub enum WorkerStage {
     /// It has none.
     Idle,
     Inspecting,
@@ -38,11 +38,11 @@ pub enum Stage {
     Closing,
 }
 
-pub struct Disk {
+pub struct ManagedDisk {
     pub path: PathBuf,
     /// The absolute path, by which status and the roster know it.
     pub label: String,
-    pub stage: Stage,
+    pub stage: WorkerStage,
     /// The last reading. `None`: there is none yet, or the last attempt hung.
     pub inspection: Option<Inspection>,
     pub has_begun_founding: bool,
@@ -50,15 +50,17 @@ pub struct Disk {
     pub roster: Roster,
     /// It stays until a worker serves again.
     pub fault: Option<DiskFault>,
+    /// Why its last node ended. Later inspections may replace `fault`, but not this.
+    pub last_error: String,
     idle_since_ms: u64,
     ports: DiskPorts,
     process: Option<WorkerProcess>,
-    /// Processes that were killed, and have not ended yet.
-    unreaped: Vec<u32>,
+    /// Processes that were killed and have not ended yet, each with the member that it ran.
+    unreaped: Vec<(u32, Option<u64>)>,
     mounts_at_spawn: Vec<u8>,
 }
 
-impl Disk {
+impl ManagedDisk {
     /// Takes the configuration of the directory's worker.
     pub async fn open(config: ServerConfig) -> Result<Self, Failure> {
         let absolute = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
@@ -67,11 +69,12 @@ impl Disk {
             // Collecting the components drops a slash at the end.
             label: absolute.components().collect::<PathBuf>().display().to_string(),
             path: config.data,
-            stage: Stage::Idle,
+            stage: WorkerStage::Idle,
             inspection: None,
             has_begun_founding: false,
             roster: Roster::default(),
             fault: None,
+            last_error: String::new(),
             idle_since_ms: 0,
             process: None,
             unreaped: Vec::new(),
@@ -88,13 +91,13 @@ impl Disk {
     }
 
     pub fn is_started(&self) -> bool {
-        self.stage >= Stage::Starting
+        self.stage >= WorkerStage::Starting
     }
 
     /// The id of the member that the directory holds.
     pub fn member(&self) -> Option<u64> {
         match self.inspection.as_ref()?.content {
-            Content::Member { node, .. } => Some(node),
+            DiskContent::Member { node, .. } => Some(node),
             _ => None,
         }
     }
@@ -111,12 +114,12 @@ impl Disk {
     pub fn spawn(&mut self, index: usize, events: mpsc::UnboundedSender<ProcessEvent>) -> io::Result<()> {
         self.mounts_at_spawn = mounts();
         self.process = Some(WorkerProcess::spawn(index, &self.path, events)?);
-        self.stage = Stage::Inspecting;
+        self.stage = WorkerStage::Inspecting;
         Ok(())
     }
 
     pub fn start(&mut self, order: &StartOrder, [s3, rest]: [BorrowedFd<'_>; 2]) -> io::Result<()> {
-        self.stage = Stage::Starting;
+        self.stage = WorkerStage::Starting;
         self.update_ports();
         self.ports.discard_datagrams();
         let DiskPorts {
@@ -136,7 +139,7 @@ impl Disk {
     }
 
     pub fn takes_metrics(&self) -> bool {
-        self.stage == Stage::Serving && self.process.as_ref().is_some_and(|process| !process.is_congested())
+        self.stage == WorkerStage::Serving && self.process.as_ref().is_some_and(|process| !process.is_congested())
     }
 
     pub fn has_process(&self, pid: u32) -> bool {
@@ -145,12 +148,21 @@ impl Disk {
 
     /// Kills the process, and does not wait for its end.
     pub fn kill(&mut self) {
-        self.unreaped.extend(self.process.take().map(|process| process.pid));
-        self.stage = Stage::Idle;
+        let member = self.member().filter(|_| self.is_started());
+        self.unreaped
+            .extend(self.process.take().map(|process| (process.pid, member)));
+        self.stage = WorkerStage::Idle;
     }
 
     pub fn reaped(&mut self, pid: u32) {
-        self.unreaped.retain(|other| *other != pid);
+        self.unreaped.retain(|(other, _)| *other != pid);
+    }
+
+    /// Whether a killed process of the directory's member is stuck in the kernel, and so still has its lock.
+    pub fn is_held(&self) -> bool {
+        self.unreaped
+            .iter()
+            .any(|(_, member)| member.is_some() && *member == self.member())
     }
 
     pub fn has_unreaped(&self) -> bool {
@@ -158,8 +170,8 @@ impl Disk {
     }
 
     pub fn update_ports(&mut self) {
-        self.ports.node.set_served(self.stage >= Stage::Starting);
-        self.ports.rest.set_served(self.stage == Stage::Serving);
+        self.ports.node.set_served(self.stage >= WorkerStage::Starting);
+        self.ports.rest.set_served(self.stage == WorkerStage::Serving);
     }
 
     /// Logs the fault, unless the last attempt ended the same way.

@@ -6,15 +6,19 @@ use holdfast_node::founding::Seeds;
 
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
 use crate::failure::Failure;
-use crate::launcher::channel::{Entry, Invitation};
+use crate::launcher::channel::{EntryMode, Invitation};
 
 /// The entry of each directory of a new machine. `None`: it waits for the founder's invitation.
 ///
 /// `begun` is the directory that holds an interrupted founding.
-pub fn first_entries(mode: &BootstrapMode, count: usize, begun: Option<usize>) -> Result<Vec<Option<Entry>>, Failure> {
+pub fn first_entries(
+    mode: &BootstrapMode,
+    count: usize,
+    begun: Option<usize>,
+) -> Result<Vec<Option<EntryMode>>, Failure> {
     let own = u32::try_from(count).unwrap_or(u32::MAX);
     let members = match *mode {
-        BootstrapMode::Join { .. } => return Ok(vec![Some(Entry::Join); count]),
+        BootstrapMode::Join { .. } => return Ok(vec![Some(EntryMode::Join); count]),
         // `--found 1` is how settings for one directory say "this machine alone".
         BootstrapMode::Alone | BootstrapMode::Found { members: 1, .. } => own,
         BootstrapMode::Found { members, .. } if members >= own => members,
@@ -25,17 +29,17 @@ pub fn first_entries(mode: &BootstrapMode, count: usize, begun: Option<usize>) -
             ));
         }
     };
-    let entry = |index| (index == begun.unwrap_or(0)).then_some(Entry::Found { members });
+    let entry = |index| (index == begun.unwrap_or(0)).then_some(EntryMode::Found { members });
     Ok((0..count).map(entry).collect())
 }
 
 /// The configuration of one worker.
-pub fn worker_config(machine: &ServerConfig, index: usize, entry: &Entry) -> Result<ServerConfig, Failure> {
+pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) -> Result<ServerConfig, Failure> {
     let seeds = |text: &str| Seeds::parse(text, NODE_PORT).map_err(|why| Failure::usage(why.to_string(), why.advice()));
     let mut config = machine.for_disk(index);
     match entry {
-        Entry::Member | Entry::Join => {}
-        Entry::Found { members: count } => match &mut config.bootstrap {
+        EntryMode::Member | EntryMode::Join => {}
+        EntryMode::Found { members: count } => match &mut config.bootstrap {
             BootstrapMode::Found { members, .. } => *members = *count,
             alone => {
                 *alone = BootstrapMode::Found {
@@ -45,7 +49,7 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &Entry) -> Res
                 };
             }
         },
-        Entry::Register(invitation) | Entry::Spare(invitation) => {
+        EntryMode::Register(invitation) | EntryMode::Spare(invitation) => {
             config.name = free_name(&config.name, invitation);
             config.bootstrap = BootstrapMode::Join {
                 seeds: seeds(&invitation.address)?,
@@ -84,18 +88,18 @@ mod tests {
     #[test]
     fn one_directory_founds_for_all_disks_and_an_interrupted_founder_goes_on() {
         let entries = |lines, begun| first_entries(&machine(lines).bootstrap, 3, begun);
-        let found = |members| Some(Entry::Found { members });
+        let found = |members| Some(EntryMode::Found { members });
         assert_eq!(entries("", None), Ok(vec![found(3), None, None]));
         assert_eq!(entries("found = 1", Some(2)), Ok(vec![None, None, found(3)]));
         assert_eq!(entries("found = 9", None), Ok(vec![found(9), None, None]));
         assert!(entries("found = 2", None).is_err());
         let joining = entries("join = 'localhost:1'\ntoken = 't'", None);
-        assert_eq!(joining, Ok(vec![Some(Entry::Join); 3]));
+        assert_eq!(joining, Ok(vec![Some(EntryMode::Join); 3]));
     }
 
     #[test]
     fn a_spare_takes_a_free_name_and_knows_its_siblings() {
-        let entry = Entry::Spare(Invitation {
+        let entry = EntryMode::Spare(Invitation {
             address: "127.0.0.1:9002".to_owned(),
             token: "t".to_owned(),
             names: ["a-d2", "a-d2-2"].map(str::to_owned).into(),

@@ -6,7 +6,7 @@ use holdfast_api::http::IdleCause;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure};
-use crate::launcher::directories::Refusal;
+use crate::launcher::directories::DiskRefusal;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskFault {
@@ -23,7 +23,7 @@ impl DiskFault {
         Self { cause, failure }
     }
 
-    pub fn refused(refusal: &Refusal) -> Self {
+    pub fn refused(refusal: &DiskRefusal) -> Self {
         Self::new(refusal.cause, Failure::new(&refusal.error, &refusal.advice))
     }
 
@@ -38,12 +38,10 @@ impl DiskFault {
         Self::new(IdleCause::NotMounted, failure)
     }
 
-    /// Keeps the error of the last failure.
-    pub fn retired(last: Option<&Self>) -> Self {
-        let what = last.map_or("it failed three times in an hour", |last| &last.failure.what);
+    pub fn retired(last_error: &str) -> Self {
         let advice =
             "it has failed three times in an hour: mount an empty disk there, or restart the server to try it again";
-        Self::new(IdleCause::Retired, Failure::new(what, advice))
+        Self::new(IdleCause::Retired, Failure::new(last_error, advice))
     }
 
     pub fn not_admitted() -> Self {

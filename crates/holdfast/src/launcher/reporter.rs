@@ -31,7 +31,7 @@ use crate::launcher::roster::{DiskRole, Roster};
 use crate::server::data_dir::DataDir;
 use crate::server::layout_duties;
 use crate::server::signals::SignalRequest;
-use crate::server::worker::Progress;
+use crate::server::worker::NodeProgress;
 
 /// Reads the directory. On a dead disk it may never return.
 pub fn inspection_report(path: &Path) -> Report {
@@ -90,7 +90,7 @@ impl<'a> NodeReporter<'a> {
     /// Returns only if the directory is gone.
     pub async fn run(
         &mut self,
-        mut progress: mpsc::UnboundedReceiver<Progress>,
+        mut progress: mpsc::UnboundedReceiver<NodeProgress>,
         mut orders: mpsc::UnboundedReceiver<Order>,
     ) -> DiskFault {
         let mut heartbeats = tokio::time::interval(self.config.disk_timeout / TICKS_PER_TIMEOUT);
@@ -122,15 +122,15 @@ impl<'a> NodeReporter<'a> {
         Ok(())
     }
 
-    fn report(&mut self, step: Progress) {
+    fn report(&mut self, step: NodeProgress) {
         match step {
-            Progress::Founding(token) => self.link.send(&Report::Invitation(Invitation {
+            NodeProgress::Founding(token) => self.link.send(&Report::Invitation(Invitation {
                 address: self.config.node_advertise.clone(),
                 token: token.to_string(),
                 names: Vec::new(),
                 takes_disks: true,
             })),
-            Progress::Running(node) => {
+            NodeProgress::Running(node) => {
                 self.early_heartbeat.abort();
                 // An empty directory has become a member, against which the launcher must judge the others.
                 self.link.send(&inspection_report(&self.config.data));
@@ -138,12 +138,12 @@ impl<'a> NodeReporter<'a> {
                 tokio::spawn(report_layouts(Arc::clone(self.link), node.clone()));
                 self.node = Some(node);
             }
-            Progress::Opening(metrics, opened) => {
+            NodeProgress::Opening(metrics, opened) => {
                 (self.metrics, self.opened) = (Some(metrics), Some(opened));
                 self.link.send(&Report::Opening);
             }
-            Progress::Closed => self.link.send(&Report::Closed),
-            Progress::Hung(_) => unreachable!("the callback has ended the process"),
+            NodeProgress::Closed => self.link.send(&Report::Closed),
+            NodeProgress::Hung(_) => unreachable!("the callback has ended the process"),
         }
     }
 

@@ -18,6 +18,8 @@ use crate::secret_file::write_secret;
 const FILE: &str = "identity/disks.json";
 /// Enough for 255 long paths.
 const FILE_BYTES_MAX: u64 = 2 << 20;
+/// A removed disk that the roster has forgotten learns of its removal from the members instead (rule G4).
+const REMOVED_MAX: usize = 1024;
 
 /// The members of this machine, by the absolute paths of their directories.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -26,6 +28,8 @@ pub struct Roster {
     /// Rises with each change.
     pub generation: u64,
     paths: BTreeMap<String, RosterEntry>,
+    /// Members whose removal a worker has seen, oldest first. Their stores are not opened again.
+    removed: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,6 +71,19 @@ impl Roster {
     pub fn predecessor(&self, path: &str) -> Option<u64> {
         let entry = self.paths.get(path)?;
         entry.last_serving.filter(|former| *former != entry.member)
+    }
+
+    pub fn is_removed(&self, member: u64) -> bool {
+        self.removed.contains(&member)
+    }
+
+    /// Returns whether any of them is news.
+    pub fn record_removals(&mut self, members: &[u64]) -> bool {
+        let new: Vec<u64> = members.iter().copied().filter(|id| !self.is_removed(*id)).collect();
+        self.removed.extend(&new);
+        self.removed.drain(..self.removed.len().saturating_sub(REMOVED_MAX));
+        self.generation = self.generation.saturating_add(u64::from(!new.is_empty()));
+        !new.is_empty()
     }
 
     /// Records that a member runs at a path. Returns whether that is news.
@@ -140,6 +157,15 @@ mod tests {
         assert_eq!((roster.member("/a"), roster.member("/b")), (Some(2), Some(1)));
         roster.record("/a", 3, Spare);
         assert_eq!(roster.predecessor("/a"), Some(2));
+    }
+
+    #[test]
+    fn a_removed_member_is_remembered_and_keeps_its_claim_to_a_successor() {
+        let mut roster = two_disks();
+        assert!(roster.record_removals(&[1]) && !roster.record_removals(&[1]));
+        roster.record("/a", 3, Spare);
+        assert!(roster.is_removed(1) && !roster.is_removed(2));
+        assert_eq!(roster.predecessor("/a"), Some(1));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! The launcher's loop: it follows the reports of the workers, the signals and the ticks, and carries out
 //! what `directories`, `entry` and `restarts` decide.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_api::http::{IdleCause, IdleDisk};
@@ -11,9 +10,9 @@ use tracing::{info, warn};
 
 use crate::config::{ServerConfig, Sources};
 use crate::failure::{Changes, Exit, Failure};
-use crate::launcher::channel::{Ending, Entry, Invitation, Order, Report, StartOrder};
-use crate::launcher::directories::{Content, Directory, Verdict, check_start, judge};
-use crate::launcher::disk::{Disk, Stage};
+use crate::launcher::channel::{Ending, EntryMode, Invitation, Order, Report, StartOrder};
+use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, judge};
+use crate::launcher::disk::{ManagedDisk, WorkerStage};
 use crate::launcher::entry::first_entries;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::process::{ProcessEvent, ProcessEventKind};
@@ -53,13 +52,11 @@ pub struct Supervisor<'a> {
     config: &'a ServerConfig,
     sources: Sources,
     phase: Phase,
-    disks: Vec<Disk>,
+    disks: Vec<ManagedDisk>,
     /// The S3 and the REST port.
     shared: [HeldPort; 2],
     policy: RestartPolicy,
     roster: Roster,
-    /// Members whose removal a worker has seen. Their directories are not opened again.
-    removed: BTreeSet<u64>,
     /// What the workers were last told.
     idle: Vec<IdleDisk>,
     has_had_member: bool,
@@ -82,7 +79,7 @@ impl<'a> Supervisor<'a> {
         ];
         let mut disks = Vec::new();
         for index in 0..config.directories.len() {
-            disks.push(Disk::open(config.for_disk(index)).await?);
+            disks.push(ManagedDisk::open(config.for_disk(index)).await?);
         }
         let (event_sender, events) = mpsc::unbounded_channel();
         Ok(Self {
@@ -93,7 +90,6 @@ impl<'a> Supervisor<'a> {
             disks,
             shared,
             roster: Roster::default(),
-            removed: BTreeSet::new(),
             idle: Vec::new(),
             has_had_member: false,
             has_served: false,
@@ -127,13 +123,13 @@ impl<'a> Supervisor<'a> {
                 Some(event) = self.events.recv() => self.on_event(event),
             }
         };
-        self.disks.iter_mut().for_each(Disk::kill);
+        self.disks.iter_mut().for_each(ManagedDisk::kill);
         let _ = timeout(REAP_WITHIN, self.reap()).await;
         conclusion
     }
 
     async fn reap(&mut self) {
-        while self.disks.iter().any(Disk::has_unreaped)
+        while self.disks.iter().any(ManagedDisk::has_unreaped)
             && let Some(event) = self.events.recv().await
         {
             self.on_event(event);
@@ -141,11 +137,11 @@ impl<'a> Supervisor<'a> {
     }
 
     fn on_signal(&mut self, request: SignalRequest) {
-        let is_serving = self.disks.iter().any(|disk| disk.stage == Stage::Serving);
+        let is_serving = self.disks.iter().any(|disk| disk.stage == WorkerStage::Serving);
         self.broadcast(&Order::Signal(request));
         match (request, self.phase) {
             (SignalRequest::ReloadCertificate, Phase::Running) => {
-                self.at_stage(Stage::Idle)
+                self.at_stage(WorkerStage::Idle)
                     .into_iter()
                     .for_each(|index| self.spawn(index));
             }
@@ -164,7 +160,7 @@ impl<'a> Supervisor<'a> {
                 self.disks
                     .iter_mut()
                     .filter(|disk| !disk.is_started())
-                    .for_each(Disk::kill);
+                    .for_each(ManagedDisk::kill);
             }
         }
     }
@@ -183,12 +179,12 @@ impl<'a> Supervisor<'a> {
             let disk = &mut self.disks[index];
             match (due, disk.stage, self.phase) {
                 (Due::Try, _, Phase::Running) if disk.is_worth_trying() => self.spawn(index),
-                (Due::Try, ..) | (Due::Kill, Stage::Idle, _) => {}
+                (Due::Try, ..) | (Due::Kill, WorkerStage::Idle, _) => {}
                 // A worker that waits for the launcher sends no heartbeat.
-                (Due::Kill, Stage::Inspected, Phase::Running) => self.end(index, Some(DiskFault::not_admitted())),
-                (Due::Kill, Stage::Inspected, _) => self.policy.heard(index),
+                (Due::Kill, WorkerStage::Inspected, Phase::Running) => self.end(index, Some(DiskFault::not_admitted())),
+                (Due::Kill, WorkerStage::Inspected, _) => self.policy.heard(index),
                 (Due::Kill, ..) => {
-                    disk.inspection.take_if(|_| disk.stage == Stage::Inspecting);
+                    disk.inspection.take_if(|_| disk.stage == WorkerStage::Inspecting);
                     self.end(index, Some(DiskFault::silent(self.config.disk_timeout)));
                 }
             }
@@ -228,21 +224,20 @@ impl<'a> Supervisor<'a> {
             } => {
                 (disk.inspection, disk.has_begun_founding, disk.roster) =
                     (Some(inspection), has_begun_founding, roster);
-                if disk.stage == Stage::Inspecting {
-                    disk.stage = Stage::Inspected;
+                if disk.stage == WorkerStage::Inspecting {
+                    disk.stage = WorkerStage::Inspected;
                     self.start_inspected();
                     self.ask_for_invitation();
                 }
             }
             Report::Invitation(invitation) => self.admit(&invitation),
             Report::Member { id, role, removed } => {
-                disk.stage = disk.stage.max(Stage::Running);
+                disk.stage = disk.stage.max(WorkerStage::Running);
                 self.has_had_member = true;
-                self.removed.extend(removed);
                 if self.phase == Phase::Founding {
                     self.phase = Phase::Running;
                 }
-                let has_changed = self.roster.record(&disk.label, id, role);
+                let has_changed = self.roster.record(&disk.label, id, role) | self.roster.record_removals(&removed);
                 let told = if has_changed {
                     0..self.disks.len()
                 } else {
@@ -250,12 +245,12 @@ impl<'a> Supervisor<'a> {
                 };
                 let roster = Order::Roster(self.roster.clone());
                 self.disks[told].iter().for_each(|disk| disk.send(&roster));
-                if !self.at_stage(Stage::Inspected).is_empty() {
+                if !self.at_stage(WorkerStage::Inspected).is_empty() {
                     self.disks[index].send(&Order::Invite);
                 }
             }
             Report::Opening => self.open_to_clients(index),
-            Report::Closed => disk.stage = Stage::Closing,
+            Report::Closed => disk.stage = WorkerStage::Closing,
             Report::GatherMetrics { request } => self.gather_metrics(index, request),
             Report::Metrics {
                 asker,
@@ -277,7 +272,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn open_to_clients(&mut self, index: usize) {
-        self.disks[index].stage = Stage::Serving;
+        self.disks[index].stage = WorkerStage::Serving;
         self.disks[index].clear_fault();
         self.publish();
         let predecessor = self.roster.predecessor(&self.disks[index].label);
@@ -315,16 +310,16 @@ impl<'a> Supervisor<'a> {
     }
 
     fn directories(&self) -> Vec<Directory<'_>> {
-        self.disks.iter().map(Disk::directory).collect()
+        self.disks.iter().map(ManagedDisk::directory).collect()
     }
 
-    fn verdicts(&self) -> Vec<Verdict> {
+    fn verdicts(&self) -> Vec<DiskVerdict> {
         judge(&self.directories(), self.config.allow_shared_disk)
     }
 
     /// Starts the members that wait, and dismisses the directories that are refused.
     fn start_inspected(&mut self) {
-        let waiting = self.at_stage(Stage::Inspected);
+        let waiting = self.at_stage(WorkerStage::Inspected);
         if self.conclusion.is_some() || (waiting.is_empty() && self.phase != Phase::Inspecting) {
             return;
         }
@@ -337,27 +332,36 @@ impl<'a> Supervisor<'a> {
         if self.phase != Phase::Running {
             return;
         }
+        for index in waiting.iter().filter(|index| verdicts[**index] == DiskVerdict::Member) {
+            let stored = &self.disks[*index].roster;
+            if !self.has_had_member && stored.generation > self.roster.generation {
+                self.roster = stored.clone();
+            }
+        }
         for index in waiting {
             let disk = &self.disks[index];
             match &verdicts[index] {
-                Verdict::New => {}
-                Verdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
-                Verdict::Member if disk.member().is_some_and(|id| self.removed.contains(&id)) => {
+                DiskVerdict::New => {}
+                DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
+                DiskVerdict::Member if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
                     self.end(index, Some(DiskFault::removed()));
                 }
-                Verdict::Member if self.policy.is_retired(index) => {
-                    self.end(index, Some(DiskFault::retired(disk.fault.as_ref())));
+                // A new worker would fail on the lock, and that error would hide the hang.
+                DiskVerdict::Member if disk.is_held() => self.end(index, disk.fault.clone()),
+                DiskVerdict::Member if self.policy.is_retired(index) => {
+                    self.end(index, Some(DiskFault::retired(&disk.last_error)));
                 }
-                Verdict::Member => self.start(index, Entry::Member),
+                DiskVerdict::Member => self.start(index, EntryMode::Member),
             }
         }
     }
 
     /// Leaves the first phase, once enough is known of the directories.
-    fn begin(&mut self, verdicts: &[Verdict]) -> Result<(), Failure> {
-        let is_complete = self.at_stage(Stage::Inspecting).is_empty();
-        let has_member = verdicts.contains(&Verdict::Member);
-        let is_removed = |verdict: &Verdict| matches!(verdict, Verdict::Idle(why) if why.cause == IdleCause::Removed);
+    fn begin(&mut self, verdicts: &[DiskVerdict]) -> Result<(), Failure> {
+        let is_complete = self.at_stage(WorkerStage::Inspecting).is_empty();
+        let has_member = verdicts.contains(&DiskVerdict::Member);
+        let is_removed =
+            |verdict: &DiskVerdict| matches!(verdict, DiskVerdict::Idle(why) if why.cause == IdleCause::Removed);
         if (has_member && (is_complete || self.policy.now() >= INSPECTION_TICKS)) || verdicts.iter().all(is_removed) {
             self.phase = Phase::Running;
         } else if is_complete {
@@ -366,7 +370,7 @@ impl<'a> Supervisor<'a> {
             let entries = first_entries(&self.config.bootstrap, self.disks.len(), begun)?;
             self.phase = Phase::Founding;
             let members = u32::try_from(self.disks.len()).unwrap_or(u32::MAX);
-            if entries.contains(&Some(Entry::Found { members })) {
+            if entries.contains(&Some(EntryMode::Found { members })) {
                 warn!(
                     disks = members,
                     "the data directories are empty, so they found a new, empty cluster. If you expected data here, stop \
@@ -384,7 +388,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn ask_for_invitation(&self) {
-        if self.phase == Phase::Running && !self.at_stage(Stage::Inspected).is_empty() {
+        if self.phase == Phase::Running && !self.at_stage(WorkerStage::Inspected).is_empty() {
             self.broadcast(&Order::Invite);
         }
     }
@@ -392,30 +396,27 @@ impl<'a> Supervisor<'a> {
     /// Starts the empty directories that wait.
     fn admit(&mut self, invitation: &Invitation) {
         let verdicts = self.verdicts();
-        for index in self.at_stage(Stage::Inspected) {
+        for index in self.at_stage(WorkerStage::Inspected) {
             // It may be a member already, which the others need for the majority that sets the flag.
             let inspection = self.disks[index].inspection.as_ref();
-            let has_begun = inspection.is_some_and(|found| found.content == Content::Founding);
+            let has_begun = inspection.is_some_and(|found| found.content == DiskContent::Founding);
             match self.phase {
-                _ if verdicts[index] != Verdict::New => {}
-                Phase::Founding => self.start(index, Entry::Register(invitation.clone())),
+                _ if verdicts[index] != DiskVerdict::New => {}
+                Phase::Founding => self.start(index, EntryMode::Register(invitation.clone())),
                 Phase::Running if invitation.takes_disks || has_begun => {
                     info!(
                         disk = self.disks[index].label,
                         "this disk is empty, and joins the cluster"
                     );
-                    self.start(index, Entry::Spare(invitation.clone()));
+                    self.start(index, EntryMode::Spare(invitation.clone()));
                 }
                 _ => {}
             }
         }
     }
 
-    fn start(&mut self, index: usize, entry: Entry) {
-        let (disk, is_member) = (&mut self.disks[index], entry == Entry::Member);
-        if is_member && !self.has_had_member && disk.roster.generation > self.roster.generation {
-            self.roster = disk.roster.clone();
-        }
+    fn start(&mut self, index: usize, entry: EntryMode) {
+        let (disk, is_member) = (&mut self.disks[index], entry == EntryMode::Member);
         self.policy.heard(index);
         self.policy.started(index, !is_member);
         let sources = self.sources.clone();
@@ -431,6 +432,9 @@ impl<'a> Supervisor<'a> {
     /// Takes a directory's process away. `None`: it has ended in order.
     fn end(&mut self, index: usize, fault: Option<DiskFault>) {
         let disk = &mut self.disks[index];
+        if let Some(fault) = fault.as_ref().filter(|_| disk.is_started()) {
+            disk.last_error.clone_from(&fault.failure.what);
+        }
         disk.kill();
         self.policy.ended(index, fault.as_ref().map(|fault| fault.cause));
         let Some(fault) = fault else { return };
@@ -452,19 +456,24 @@ impl<'a> Supervisor<'a> {
 
     /// A launcher that has served outlives the failure of all its workers, as when a controller stalls.
     fn conclude_if_done(&mut self) {
-        let is_busy = |disk: &Disk| disk.is_started() || disk.stage == Stage::Inspecting;
-        if self.conclusion.is_some() || self.disks.iter().any(is_busy) {
+        if self.conclusion.is_some() {
             return;
         }
-        let will_restart =
-            |disk: &Disk| disk.has_cause(IdleCause::Full) || (disk.stage == Stage::Idle && disk.fault.is_none());
+        // Workers restart at different times, so they need never be idle all at once.
+        let has_failed = |disk: &ManagedDisk| match disk.fault {
+            Some(_) => !disk.has_cause(IdleCause::Full),
+            None => disk.stage == WorkerStage::Inspected,
+        };
+        let has_left = |disk: &ManagedDisk| disk.stage == WorkerStage::Idle && disk.has_cause(IdleCause::Removed);
         self.conclusion = match self.phase {
-            Phase::Stopping => Some(self.stop_failure.take().map_or(Ok(Conclusion::Stopped), Err)),
-            Phase::Running if self.disks.iter().all(|disk| disk.has_cause(IdleCause::Removed)) => {
+            Phase::Stopping if !self.disks.iter().any(ManagedDisk::is_started) => {
+                Some(self.stop_failure.take().map_or(Ok(Conclusion::Stopped), Err))
+            }
+            Phase::Running if self.disks.iter().all(has_left) => {
                 let was_drained = self.was_drained;
                 Some(Ok(Conclusion::Left { was_drained }))
             }
-            Phase::Running if !self.has_served && !self.disks.iter().any(will_restart) => {
+            Phase::Running if !self.has_served && self.disks.iter().all(has_failed) => {
                 let mut members = self.disks.iter().filter(|disk| disk.member().is_some());
                 let failure = members.find_map(|disk| Some(disk.fault.as_ref()?.failure_at(&disk.label)));
                 failure.map(Err)
@@ -475,9 +484,9 @@ impl<'a> Supervisor<'a> {
 
     /// Brings the ports, and what the workers know of idle directories, up to date.
     fn publish(&mut self) {
-        let is_served = self.disks.iter().any(|disk| disk.stage == Stage::Serving);
+        let is_served = self.disks.iter().any(|disk| disk.stage == WorkerStage::Serving);
         self.shared.iter_mut().for_each(|port| port.set_served(is_served));
-        self.disks.iter_mut().for_each(Disk::update_ports);
+        self.disks.iter_mut().for_each(ManagedDisk::update_ports);
         let idle: Vec<IdleDisk> = self
             .disks
             .iter()
@@ -493,7 +502,7 @@ impl<'a> Supervisor<'a> {
         self.disks.iter().for_each(|disk| disk.send(order));
     }
 
-    fn at_stage(&self, stage: Stage) -> Vec<usize> {
+    fn at_stage(&self, stage: WorkerStage) -> Vec<usize> {
         (0..self.disks.len())
             .filter(|index| self.disks[*index].stage == stage)
             .collect()

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::config::ServerConfig;
 use crate::failure::{Exit, Failure};
-use crate::launcher::channel::{Ending, Entry, Order};
+use crate::launcher::channel::{Ending, EntryMode, Order};
 use crate::launcher::entry::worker_config;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::link::LauncherLink;
@@ -22,7 +22,7 @@ use crate::launcher::reporter::{NodeReporter, inspection_report};
 use crate::server::client_limits::ClientLimits;
 use crate::server::data_dir::DataDir;
 use crate::server::signals::Signals;
-use crate::server::worker::{Progress, Worker};
+use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{NodeOutcome, NodeSetup, logging, run_node, service};
 
 /// After this long an empty disk that is not admitted counts as idle, so that status shows it.
@@ -66,7 +66,7 @@ async fn serve(
     link: &Arc<LauncherLink>,
     config: &ServerConfig,
     limits: ClientLimits,
-    entry: &Entry,
+    entry: &EntryMode,
     [s3, rest, own_rest, node_port, gossip]: [OwnedFd; 5],
     orders: mpsc::UnboundedReceiver<Order>,
 ) -> Result<Ending, Failure> {
@@ -86,7 +86,7 @@ async fn serve(
         },
         idle,
         on_progress: Arc::new(move |step| match step {
-            Progress::Hung(failure) => hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into()))),
+            NodeProgress::Hung(failure) => hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into()))),
             step => drop(progress_sender.send(step)),
         }),
     };
@@ -102,7 +102,7 @@ async fn serve(
     let ending = tokio::select! {
         outcome = node => ending_of(outcome, &data_dir),
         fault = reporter.run(progress, orders) => Ending::Idle(fault),
-        fault = admission_timeout(&config.data), if matches!(entry, Entry::Spare(_)) => Ending::Idle(fault),
+        fault = admission_timeout(&config.data), if matches!(entry, EntryMode::Spare(_)) => Ending::Idle(fault),
     };
     link.end(ending)
 }

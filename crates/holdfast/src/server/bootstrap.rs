@@ -12,7 +12,7 @@ use crate::config::{BootstrapMode, ServerConfig, is_loopback};
 use crate::failure::{Exit, Failure};
 use crate::secret_file::write_secret;
 use crate::server::data_dir::DataDir;
-use crate::server::worker::{Progress, Worker};
+use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
 
 /// 1,024 partitions: balanced to a percent with ten nodes, and few enough to be listed in any
@@ -70,7 +70,8 @@ pub async fn bootstrap(
                 write_secret(path, &token)?;
             }
             if let Some(worker) = worker {
-                worker.report(Progress::Founding(founder.token()));
+                founder.require_level(holdfast_core::wire::DISKS_LEVEL);
+                worker.report(NodeProgress::Founding(founder.token()));
             }
             if worker.is_none() || *members as usize > config.directories.len() {
                 admission::log_how_to_join(config, data_dir, *members);

@@ -45,7 +45,7 @@ pub fn raise_open_files() -> u64 {
             },
         );
     }
-    let now = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let now = open_files_max();
     if now < OPEN_FILES_MIN {
         warn!(
             limit = now,
@@ -53,6 +53,10 @@ pub fn raise_open_files() -> u64 {
         );
     }
     now
+}
+
+pub fn open_files_max() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

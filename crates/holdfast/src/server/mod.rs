@@ -51,7 +51,7 @@ use client_limits::ClientLimits;
 use data_dir::DataDir;
 use service::RunningFrontends;
 use signals::{SignalRequest, Signals};
-use worker::{Progress, Worker};
+use worker::{NodeProgress, Worker};
 
 /// The file with the join token, in the data directory of a founder.
 pub const JOIN_TOKEN_FILE: &str = "join-token";
@@ -168,7 +168,7 @@ pub async fn run_node(
         started => started?,
     };
     if let Some(worker) = worker {
-        worker.report(Progress::Running(node.clone()));
+        worker.report(NodeProgress::Running(node.clone()));
     }
     let search = tokio::spawn(search_members(node.clone(), config.seeds.clone()));
     let served = tokio::select! {
@@ -257,7 +257,7 @@ fn runtime_config(
         }),
         join_secret_file: config.join_secret_file.clone(),
         on_stop: Box::new(move |why| match (why, &on_progress) {
-            (StopReason::StoreFailed(failure), Some(report)) if failure.is_hung => report(Progress::Hung(failure)),
+            (StopReason::StoreFailed(failure), Some(report)) if failure.is_hung => report(NodeProgress::Hung(failure)),
             (why, _) => drop(end.send(Some(why))),
         }),
         on_idle: Box::new(|| {
@@ -354,7 +354,7 @@ async fn serve(
     }
     drop(last_report);
     if let Some(worker) = worker {
-        worker.report(Progress::Closed);
+        worker.report(NodeProgress::Closed);
         // Requests on a failed node cannot finish. Their clients should try another worker at once.
         if matches!(reason, Err(_) | Ok(NodeEnd::DiskFull(_))) {
             return reason;

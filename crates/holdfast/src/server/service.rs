@@ -58,7 +58,12 @@ pub fn log_warnings(config: &ServerConfig) {
 }
 
 pub fn start_runtime(config: &ServerConfig) -> Result<(Runtime, ClientLimits), Failure> {
-    let limits = client_limits::choose(config, machine::raise_open_files());
+    let files_max = match config.worker {
+        // It inherits the limit that its launcher has raised.
+        Some(_) => machine::open_files_max(),
+        None => machine::raise_open_files(),
+    };
+    let limits = client_limits::choose(config, files_max);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Some(threads) = client_limits::runtime_threads(config) {
         builder.worker_threads(threads);

@@ -16,11 +16,11 @@ pub struct Worker {
     pub frontends: WorkerConfig,
     /// The directories of this machine that have no worker.
     pub idle: watch::Receiver<Vec<IdleDisk>>,
-    pub on_progress: Arc<dyn Fn(Progress) + Send + Sync>,
+    pub on_progress: Arc<dyn Fn(NodeProgress) + Send + Sync>,
 }
 
 /// How far the node of a worker has come.
-pub enum Progress {
+pub enum NodeProgress {
     /// It founds a cluster, with which the other workers register by this token.
     Founding(JoinToken),
     /// Its store is open, and it talks to other members.
@@ -34,14 +34,14 @@ pub enum Progress {
 }
 
 impl Worker {
-    pub fn report(&self, progress: Progress) {
+    pub fn report(&self, progress: NodeProgress) {
         (self.on_progress)(progress);
     }
 
     /// Waits until the launcher has stopped refusing clients, or it would close connections meant for this node.
     pub async fn open(&self, metrics: OwnMetrics) {
         let (opened, is_open) = oneshot::channel();
-        self.report(Progress::Opening(metrics, opened));
+        self.report(NodeProgress::Opening(metrics, opened));
         let _ = is_open.await;
     }
 }
