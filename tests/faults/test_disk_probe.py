@@ -23,7 +23,7 @@ def test_idle_workers_notice_a_hung_and_a_pulled_disk(new_machine, work):
             machine.wait_for(machine.findings, lambda findings: {"disk_stalled", "disk_failed"} & set(findings))
             with ExitStack() as connections:
                 assert victim not in [connections.enter_context(closing(Connection(machine))).worker for _ in range(12)]
-            machine.wait_for_idle_disk(hung.path, "hung", "failed")
+            machine.wait_for_idle_disk(hung.path, "hung")
             assert "it has not answered for 20 s" in machine.logged()
             pulled.pull()
             assert "Input/output error" in machine.wait_for_idle_disk(pulled.path, "failed")["error"]
