@@ -55,6 +55,9 @@ pub struct Invitation {
     /// The node address of that worker.
     pub address: String,
     pub token: String,
+    /// The host and the zone with which that worker has joined.
+    pub host: String,
+    pub zone: String,
     /// The names that members have already.
     pub names: Vec<String>,
     /// Whether the layout has the flag that lets a host have several members (rule K6).

@@ -15,10 +15,9 @@ use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
+use crate::launcher::fault::DiskFault;
 use crate::launcher::file_system::FileSystem;
 use crate::server::data_dir;
-
-const REPLACE_DISK: &str = "check the kernel's log; if the disk is broken, mount an empty one there";
 
 /// What a directory holds.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -63,7 +62,7 @@ impl DiskRefusal {
                 IdleCause::Failed,
                 "check the kernel's log, and mount the disk writable; under systemd, list it in ReadWritePaths",
             ),
-            _ => (IdleCause::Failed, REPLACE_DISK),
+            _ => (IdleCause::Failed, DiskFault::CHECK_DISK),
         };
         Self::new(cause, error.to_string(), advice)
     }
@@ -229,7 +228,7 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
         return Some(directory.member().map_or(DiskVerdict::New, |_| DiskVerdict::Member));
     }
     let Some(inspection) = directory.inspection else {
-        return Some(idle(IdleCause::Hung, "it does not answer", REPLACE_DISK));
+        return Some(idle(IdleCause::Hung, "it does not answer", DiskFault::CHECK_DISK));
     };
     Some(match &inspection.content {
         DiskContent::Missing | DiskContent::Empty => return None,

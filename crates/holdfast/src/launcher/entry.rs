@@ -51,6 +51,10 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
         },
         EntryMode::Register(invitation) | EntryMode::Spare(invitation) => {
             config.name = free_name(&config.name, invitation);
+            // A container may get a new host name at each start, but its members keep theirs. A disk with
+            // the new name would count as a second machine (rule K6).
+            config.host.clone_from(&invitation.host);
+            config.zone.clone_from(&invitation.zone);
             config.bootstrap = BootstrapMode::Join {
                 seeds: seeds(&invitation.address)?,
                 credential: Credential::Token(invitation.token.clone()),
@@ -102,11 +106,14 @@ mod tests {
         let entry = EntryMode::Spare(Invitation {
             address: "127.0.0.1:9002".to_owned(),
             token: "t".to_owned(),
+            host: "former-host".to_owned(),
+            zone: "former-zone".to_owned(),
             names: ["a-d2", "a-d2-2"].map(str::to_owned).into(),
             takes_disks: true,
         });
         let config = worker_config(&machine(""), 1, &entry).expect("valid");
         assert_eq!(config.name, "a-d2-3");
+        assert_eq!((&*config.host, &*config.zone), ("former-host", "former-zone"));
         assert!(matches!(config.bootstrap, BootstrapMode::Join { .. }));
         assert_eq!(
             config.seeds,

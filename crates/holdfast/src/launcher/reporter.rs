@@ -127,6 +127,8 @@ impl<'a> NodeReporter<'a> {
             NodeProgress::Founding(token) => self.link.send(&Report::Invitation(Invitation {
                 address: self.config.node_advertise.clone(),
                 token: token.to_string(),
+                host: self.config.host.clone(),
+                zone: self.config.zone.clone(),
                 names: Vec::new(),
                 takes_disks: true,
             })),
@@ -229,9 +231,12 @@ async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode) {
 async fn invite(link: Arc<LauncherLink>, node: RunningNode, address: String) {
     let (token, _) = node.join_token().await;
     let layout = node.layout();
+    let Some(own) = layout.member(node.node()) else { return };
     link.send(&Report::Invitation(Invitation {
         address,
         token: token.to_string(),
+        host: own.host.clone(),
+        zone: own.zone.clone(),
         names: layout.members().iter().map(|member| member.name.clone()).collect(),
         takes_disks: layout.settings().members_are_disks,
     }));

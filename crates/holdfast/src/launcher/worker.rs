@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use crate::config::ServerConfig;
 use crate::failure::{Exit, Failure};
 use crate::launcher::channel::{Ending, EntryMode, Order};
+use crate::launcher::directories::inspect;
 use crate::launcher::entry::worker_config;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::link::LauncherLink;
@@ -44,14 +45,19 @@ pub fn run(path: PathBuf) -> Result<(), Failure> {
         let _ = rustix::thread::set_name(c"holdfast");
     }
     let link = Arc::new(link);
-    link.send(&inspection_report(&path));
     let ending = start(&link, &path).unwrap_or_else(failed);
     link.end(ending)
 }
 
 fn start(link: &Arc<LauncherLink>, path: &Path) -> Result<Ending, Failure> {
+    let file_system = inspect(path).file_system;
+    link.send(&inspection_report(path));
     let started = link.await_start();
     let (order, sockets, orders) = started.map_err(|error| Failure::io("the launcher sent no order", &error))?;
+    // An empty disk may wait for a minute. If it was unmounted meanwhile, we would write to the system disk (rule K1).
+    if inspect(path).file_system != file_system {
+        return Ok(Ending::Idle(DiskFault::unmounted()));
+    }
     let config = worker_config(&order.sources.resolve()?, order.index, &order.entry)?;
     logging::name_disk(path, config.log_format);
     logging::start(&config)?;
