@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -71,14 +71,19 @@ def measure(program: str, options: argparse.Namespace) -> dict[str, float]:
     ports = [options.port_base + 10 * node for node in range(options.nodes)]
     start = minio if program == options.minio else holdfast
     with tempfile.TemporaryDirectory(prefix="holdfast-compare-") as data, start(program, Path(data), ports) as access:
-        report = Path(data) / "report.json"
-        command = [options.bench, *access, "--keys=1000", "--idle-after=0", "--large-mib-max=1024", f"--seconds={options.seconds}"]
-        command += [f"--step={step}" for step in ["load", *options.step]]
-        subprocess.run([*command, "--json", str(report)], check=True, stdout=subprocess.DEVNULL)
-        steps = {step["name"]: step["server"] for step in json.loads(report.read_text())["steps"]}
+        figures = measure_running([options.bench, *access, "--idle-after=0"], options.step, options.seconds)
     # The next program shall not pay for the removal of these files.
     os.sync()
-    return {step: steps[step][FIGURES[step]] for step in options.step}
+    return figures
+
+
+def measure_running(generator: list[str], steps: Sequence[str], seconds: int) -> dict[str, float]:
+    """The figure of each step, on servers that are running."""
+    with tempfile.NamedTemporaryFile() as report:
+        command = [*generator, "--keys=1000", "--large-mib-max=1024", f"--seconds={seconds}", *(f"--step={step}" for step in ["load", *steps])]
+        subprocess.run([*command, "--json", report.name], check=True, stdout=subprocess.DEVNULL)
+        measured = {step["name"]: step["server"] for step in json.load(report)["steps"]}
+    return {step: measured[step][FIGURES[step]] for step in steps}
 
 
 def print_row(name: str, rounds: list[dict[str, float]]) -> None:

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from scale import cpu, registry
+from scale import cpu, many_disks, registry
 from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
@@ -38,9 +38,12 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "import": imports,
     "backup": backups,
     "replication": replication,
+    "many-disks": many_disks.against_minio,
+    "disks-and-cores": many_disks.against_cores,
+    "idle-disks": many_disks.idle,
 }
 # These take long.
-ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication")
+ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "many-disks", "disks-and-cores", "idle-disks")
 
 
 def sizes(text: str) -> tuple[int, ...]:

@@ -41,7 +41,7 @@ def take_turns(options: Options, setups: tuple[Setup, ...], steps: tuple[str, ..
     return [rounds for _, rounds in results]
 
 
-def ratio(what: str, step: str, ours: Rounds, theirs: Rounds, bar: float | None, goal: float) -> Figure:
+def ratio(what: str, step: str, ours: Rounds, theirs: Rounds, bar: float | None, goal: float | None) -> Figure:
     ratios = [own[step] / other[step] for own, other in zip(ours, theirs, strict=True)]
     own, other = (statistics.median(figures[step] for figures in rounds) for rounds in (ours, theirs))
     measured = f"{own:#.3g} and {other:#.3g} {'ms' if step in SMALL_STEPS else 's/GiB'}"

@@ -2,13 +2,14 @@
 
 import json
 import random
+import secrets
 import socket
 import subprocess
 import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ import compare
 MINIO_DRIVES = 4
 # Above the ports of the tests, and below those that the kernel hands out for outgoing connections.
 PORT_BASES = range(30_000, 32_700, 100)
+PORTS_PER_NODE = 10
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 # One step of the load generator's JSON report.
@@ -122,6 +124,59 @@ def holdfast(options: Options, data: Path, nodes: int, **settings: object) -> It
 
 
 @contextmanager
+def launchers(options: Options, data: Path, disks: int, machines: int = 1) -> Iterator[Servers]:
+    """Founds a cluster of machines with many disks. The generator counts the CPU of the launchers and of all their workers."""
+    # Each disk has a node port and a REST port, after the two that all share (rule K4).
+    slots = -(-(2 + 2 * disks) // PORTS_PER_NODE)
+    ports = free_ports(machines * slots, PORTS_PER_NODE)[::slots]
+    secret = secrets.token_hex(24)
+    (data / "secret").touch(0o600)
+    (data / "secret").write_text(secret)
+    environment = {"HOLDFAST_ROOT_ACCESS_KEY": "BENCHMARKROOTKEY", "HOLDFAST_ROOT_SECRET_KEY": secret, "HOLDFAST_ADMIN_TOKEN": secret}
+    founding = [f"--cluster-of={machines * disks}", f"--join=127.0.0.1:{ports[0] + 2}", f"--cluster-secret-file={data / 'secret'}"]
+    with ExitStack() as running, (data / "log").open("wb") as log:
+        processes = []
+        for number, port in enumerate(ports):
+            directories = [data / f"m{number}" / f"d{disk}" for disk in range(1, disks + 1)]
+            for directory in directories:
+                directory.mkdir(parents=True)
+            command = [options.binary, "server", *(f"--data={directory}" for directory in directories), "--allow-shared-disk"]
+            command += [f"--{name}-bind=127.0.0.1:{port + offset}" for offset, name in enumerate(("s3", "rest", "node"))]
+            command += [f"--name=m{number}", f"--host=m{number}", "--shutdown-delay-s=0", *(founding if machines > 1 else [])]
+            processes.append(running.enter_context(subprocess.Popen(command, env=environment, stdout=log, stderr=log)))
+            running.callback(processes[-1].terminate)
+
+        def sees_all_members(port: int) -> bool:
+            request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/cluster", headers={"Authorization": f"Bearer {secret}"})
+            with suppress(OSError), HTTP.open(request, timeout=10) as answer:
+                return bool(sum(member["up"] for member in json.load(answer)["members"]) == machines * disks)
+            return False
+
+        def all_workers_serve() -> bool:
+            if any(process.poll() is not None for process in processes):
+                raise RuntimeError(f"a launcher has ended: {(data / 'log').read_text()[-2000:]}")
+            return all(sees_all_members(port + 3 + 2 * disk) for port in ports for disk in range(disks))
+
+        def pids() -> list[int]:
+            return sorted(pid for process in processes for pid in (process.pid, *children(process.pid)))
+
+        until(all_workers_serve, within_s=300, every_s=0.5)
+        counted = pids()
+        keys = [f"--access-key={environment['HOLDFAST_ROOT_ACCESS_KEY']}", f"--secret-key={secret}"]
+        yield Servers(options, [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), f"--pids={','.join(map(str, counted))}", *keys])
+        if pids() != counted:
+            raise RuntimeError("a worker has ended during the measurement, so its CPU time is missing")
+
+
+def children(pid: int) -> list[int]:
+    found: list[int] = []
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError):
+            found += map(int, (thread / "children").read_text().split())
+    return found
+
+
+@contextmanager
 def minio(options: Options, data: Path, drives: int = MINIO_DRIVES) -> Iterator[Servers]:
     """Starts MinIO on the drives in `data`."""
     assert options.minio
@@ -137,12 +192,12 @@ def scratch() -> Iterator[Path]:
         yield Path(directory)
 
 
-def free_ports(nodes: int) -> list[int]:
-    """The S3 port of each node. The two ports after it are free as well."""
+def free_ports(nodes: int, used: int = 3) -> list[int]:
+    """The S3 port of each node. It is the first of so many free ports."""
     for base in random.sample(PORT_BASES, len(PORT_BASES)):
-        ports = [base + 10 * node for node in range(nodes)]
+        ports = [base + PORTS_PER_NODE * node for node in range(nodes)]
         try:
-            for port in (port + offset for port in ports for offset in range(3)):
+            for port in (port + offset for port in ports for offset in range(used)):
                 socket.create_server(("127.0.0.1", port)).close()
         except OSError:
             continue
