@@ -136,7 +136,7 @@ def test_three_machines_keep_copies_apart_and_survive_the_loss_of_one(new_machin
 
     # Rule K6: three disks of one host are no quorum.
     other.power_off()
-    kept.wait_for_members(3)
+    kept.wait_for(kept.status, lambda status: len(status["down"]) == 6)
     for number in range(10):
         with kept.request("PUT", f"/v1/buckets/{BUCKET}/objects/alone-{number}", b"one host") as answer:
             assert answer.status == 503
