@@ -12,7 +12,8 @@ from fixtures.cluster import until
 from fixtures.machine import contents, is_running
 from fixtures.traffic import new_traffic
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("losetup", "mkfs.ext4", "fsfreeze")]
+# On a machine without spare CPU, requests of healthy workers reach their deadlines too.
+pytestmark = [pytest.mark.soak, pytest.mark.alone, pytest.mark.needs("losetup", "mkfs.ext4", "fsfreeze")]
 
 DISKS = 5
 # Replaces the 60 s of rule K3, and the minute between two tries of an idle directory.
