@@ -170,6 +170,22 @@ def test_empty_directories_on_one_disk_are_refused(new_machine, work):
 
 
 @pytest.mark.soak
+def test_a_used_disk_does_not_take_a_new_machine(new_machine, work):
+    used = founded(new_machine("b"), directories(work, "b", 2))[0]
+    assert "has served on host b" in refusal(new_machine(), [used, *directories(work, "a", 2)], SHARED)
+
+
+@pytest.mark.soak
+def test_a_mistyped_path_does_not_end_the_way_back(new_machine, work):
+    machine, (path,) = new_machine(), directories(work, "a", 1)
+    machine.start([path])
+    machine.stop()
+    machine.start([path, work / "a/typo"], members_up=1)
+    machine.wait_for_idle_disk(work / "a/typo", "not_mounted")
+    assert not machine.status()["members_are_disks"]
+
+
+@pytest.mark.soak
 def test_directories_of_two_clusters_are_refused(new_machine, work):
     machine = new_machine()
     ours, theirs = founded(machine, directories(work, "a", 2)), founded(new_machine("b"), directories(work, "b", 2))

@@ -5,6 +5,7 @@ One `holdfast server` runs on five loop devices, while clients put and get throu
 
 from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 
 import loop_disks
 import pytest
@@ -150,6 +151,18 @@ def test_a_hung_disk_is_replaced_while_its_worker_cannot_end(rig):
     traffic.assert_failures_only_at(victim)
     assert before.items() <= rig.machine.workers().items(), "a healthy worker was restarted"
     rig.finish()
+
+
+def test_the_server_restarts_while_a_worker_cannot_end(rig):
+    machine, victim = rig.machine, rig.worker(1)
+    with rig.disks[1].frozen():
+        machine.wait_for_idle_disk(rig.paths[1], "hung")
+        machine.stop()
+        rig.start(members_up=DISKS - 1)
+        assert "UDP node port" in machine.wait_for_idle_disk(rig.paths[1], "refused")["error"]
+        assert Path(f"/proc/{victim}").exists(), "the old worker has ended, so it has held no port"
+    rig.assert_is_healthy()
+    machine.stop()
 
 
 def test_a_full_disk_serves_again_once_it_has_room(rig):

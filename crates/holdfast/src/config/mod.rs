@@ -37,7 +37,7 @@ pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_
 pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use served_ports::ServedPorts;
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
-pub use worker::DiskSlot;
+pub use worker::{DiskSlot, name_with_suffix};
 
 use crate::config::data_list::data_directories;
 use crate::config::resolve::resolve_in;

@@ -53,6 +53,14 @@ pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
             "no other machine can connect to advertise = {host:?}: give this machine's name or address"
         ));
     }
+    for path in settings.data.iter().flatten() {
+        let text = path.to_string_lossy();
+        if text.contains(',') && text.contains('/') && !text.contains('{') && !path.exists() {
+            warnings.push(format!(
+                "data = {text:?} is one directory, because a comma separates nothing: for several, write {{{text}}}"
+            ));
+        }
+    }
     if settings.found.or(settings.cluster_of) == Some(2) {
         warnings.push("a cluster of 2 nodes takes no writes while either is down: use 3 or more".to_owned());
     }
@@ -126,6 +134,8 @@ mod tests {
             ("cluster_of = 2", 1),
             ("advertise = '::'", 1),
             ("found = 3", 0),
+            ("data = '/mnt/d1,/mnt/d2'", 1),
+            ("data = '{/mnt/d1,/mnt/d2}'", 0),
             ("log = 'OFF'", 0),
         ] {
             assert_eq!(correct(&mut settings(line)).len(), count, "{line}");

@@ -121,14 +121,18 @@ pub fn check_ports(config: &ServerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `a-d1` for the first disk of `a`. A long name is cut, so that the number always fits.
+/// `a-d1` for the first disk of `a`.
 fn disk_name(machine: &str, index: usize) -> String {
-    let suffix = format!("-d{}", index + 1);
-    let mut name = machine.to_owned();
+    name_with_suffix(machine, &format!("-d{}", index + 1))
+}
+
+/// A long name is cut, so that the suffix always fits.
+pub fn name_with_suffix(name: &str, suffix: &str) -> String {
+    let mut name = name.to_owned();
     while name.len() + suffix.len() > NAME_BYTES_MAX {
         name.pop();
     }
-    name + &suffix
+    name + suffix
 }
 
 fn split_port(address: &str) -> (&str, u16) {

@@ -72,6 +72,8 @@ pub enum Order {
     Accept {
         predecessor: Option<u64>,
     },
+    /// The machine has several disks, which the layout must record (rules K5, K6).
+    DeclareDisks,
     /// Asks for an [`Invitation`].
     Invite,
     Idle(Vec<IdleDisk>),

@@ -11,6 +11,7 @@ use holdfast_node::escape::escape_control;
 use crate::config::{ServerConfig, probe};
 use crate::failure::Failure;
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, inspect, judge};
+use crate::launcher::origin::ExpectedOrigin;
 use crate::runtime::client_runtime;
 use crate::server::ports::open_failed;
 use crate::server::preflight::Preflight;
@@ -27,7 +28,9 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         is_running: answer.as_ref().is_some_and(|(_, is_in_use)| *is_in_use),
     });
     let directories: Vec<_> = directories.collect();
-    let verdicts = judge(&directories, config.allow_shared_disk);
+    let verdicts = judge(&directories, &ExpectedOrigin::of(config), config.allow_shared_disk);
+    let has_member = verdicts.contains(&DiskVerdict::Member);
+    let is_running = directories.iter().any(|directory| directory.is_running);
     let would_start = check_start(&directories, &verdicts).is_ok();
 
     let mut found = Preflight::of_settings(config);
@@ -36,7 +39,13 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     for (index, (directory, verdict)) in directories.iter().zip(&verdicts).enumerate() {
         let worker = config.for_disk(index);
         check::print(&disk_line(&worker, directory, verdict))?;
-        closed_ports.extend(try_own_ports(&worker));
+        match try_own_ports(&worker) {
+            Some(Failure { what, advice, .. }) if has_member && !is_running => {
+                let path = directory.path.display();
+                found.warnings.push(format!("{path} would stay idle: {what}: {advice}"));
+            }
+            closed => closed_ports.extend(closed),
+        }
         match verdict {
             DiskVerdict::Idle(refusal) if would_start => {
                 let Failure { what, advice, .. } = refusal.failure(directory.path);
@@ -52,13 +61,13 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     }
     // All members fail alike without the master key.
     found.errors.dedup();
-    if !directories.iter().any(|directory| directory.is_running) {
+    if !is_running {
         found.errors.extend(closed_ports);
     } else if let Some(first) = closed_ports.first() {
         let warning = format!("{}; the server of these directories is running", first.what);
         found.warnings.push(warning);
     }
-    client_runtime()?.block_on(found.try_cluster(config, !verdicts.contains(&DiskVerdict::Member)));
+    client_runtime()?.block_on(found.try_cluster(config, !has_member));
     check::report(found, json)
 }
 

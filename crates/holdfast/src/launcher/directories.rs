@@ -11,12 +11,14 @@ use std::path::{Path, PathBuf};
 
 use holdfast_api::http::IdleCause;
 use holdfast_node::identity::{NodeIdentity, is_removed};
+use holdfast_node::runtime::ClusterSpec;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::file_system::FileSystem;
+use crate::launcher::origin::ExpectedOrigin;
 use crate::server::data_dir;
 
 /// What a directory holds.
@@ -30,6 +32,8 @@ pub enum DiskContent {
     Member {
         cluster: String,
         node: u64,
+        /// The host with which it joined.
+        host: Option<String>,
         is_removed: bool,
     },
     /// It cannot be read, or holds files that no worker may touch.
@@ -135,6 +139,8 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
         Ok(Some(identity)) => DiskContent::Member {
             cluster: identity.cluster.to_string(),
             node: identity.node.0,
+            host: (ClusterSpec::decode(&identity.layout).ok())
+                .and_then(|joined| Some(joined.layout.member(identity.node)?.host.clone())),
             is_removed: is_removed(path),
         },
         Ok(None) if has_store => refuse(
@@ -165,7 +171,15 @@ impl<'a> Directory<'a> {
                 cluster,
                 node,
                 is_removed: false,
+                ..
             } => Some((cluster, *node)),
+            _ => None,
+        }
+    }
+
+    pub fn host(&self) -> Option<&'a str> {
+        match &self.inspection?.content {
+            DiskContent::Member { host, .. } => host.as_deref(),
             _ => None,
         }
     }
@@ -185,10 +199,14 @@ fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> DiskVerdict
 }
 
 /// The verdict on each directory, in the same order.
-pub fn judge(directories: &[Directory], allow_shared_disk: bool) -> Vec<DiskVerdict> {
+pub fn judge(directories: &[Directory], origin: &ExpectedOrigin, allow_shared_disk: bool) -> Vec<DiskVerdict> {
     let cluster = own_cluster(directories);
+    let doubt = cluster.and_then(|cluster| doubt_about(cluster, directories, origin));
     let mut verdicts: Vec<Option<DiskVerdict>> = (0..directories.len())
-        .map(|index| judge_content(directories, index, cluster))
+        .map(|index| match (judge_content(directories, index, cluster), &doubt) {
+            (Some(DiskVerdict::Member), Some((error, advice))) => Some(idle(IdleCause::Refused, error, advice)),
+            (verdict, _) => verdict,
+        })
         .collect();
     // Empty directories come last, because every other worker has the older claim to its disk.
     for (index, directory) in directories.iter().enumerate() {
@@ -219,6 +237,20 @@ fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
     let mut leaders = claims.iter().filter(|(_, claim)| *claim == strongest);
     let (cluster, _) = leaders.next()?;
     leaders.next().is_none().then_some(*cluster)
+}
+
+/// A disk from elsewhere may be the only member, on a new machine or before the other disks are mounted. So a cluster
+/// that neither runs nor has most of the directories must fit the settings.
+fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin) -> Option<(String, String)> {
+    let is_member = |directory: &&Directory| directory.member().is_some_and(|(its, _)| its == cluster);
+    let members = Vec::from_iter(directories.iter().filter(is_member));
+    if members.len() * 2 > directories.len() || members.iter().any(|member| member.is_running) {
+        return None;
+    }
+    origin.doubt(
+        cluster,
+        &Vec::from_iter(members.iter().filter_map(|member| member.host())),
+    )
 }
 
 /// `None` for a missing or empty directory without a worker, whose verdict depends on its disk.
@@ -348,6 +380,7 @@ mod tests {
         DiskContent::Member {
             cluster: cluster.to_owned(),
             node,
+            host: Some(if cluster == "foreign" { "there" } else { "here" }.to_owned()),
             is_removed: node == 0,
         }
     }
@@ -371,7 +404,11 @@ mod tests {
             is_running: running.contains(&index),
         };
         let directories: Vec<_> = (0..found.len()).map(directory).collect();
-        let verdicts = judge(&directories, allow_shared_disk);
+        let origin = ExpectedOrigin {
+            host: "here".to_owned(),
+            cluster: None,
+        };
+        let verdicts = judge(&directories, &origin, allow_shared_disk);
         assert_eq!(verdicts.len(), expected.len());
         for (verdict, expected) in verdicts.iter().zip(expected) {
             assert!(format!("{verdict:?}").contains(expected), "{verdict:?}: not {expected}");
@@ -440,6 +477,15 @@ mod tests {
         assert!(judged(&found, &[], true, &["cluster a", "Member", "Member"]));
         assert!(judged(&found, &[0], true, &["Member", "cluster b", "cluster b"]));
         assert!(!judged(&found[..2], &[], true, &["cluster a", "cluster b"]));
+    }
+
+    #[test]
+    fn members_of_another_host_start_only_if_they_are_most_directories_or_their_cluster_runs() {
+        let [first, second] = [1, 2].map(|node| on(node, member("foreign", node.into())));
+        let found = [first, on(3, DiskContent::Empty), second, None];
+        assert!(!judged(&found[..2], &[], false, &["on host there", "New"]));
+        assert!(judged(&found[..3], &[], false, &["Member", "New", "Member"]));
+        assert!(judged(&found, &[0], false, &["Member", "New", "Member", "Hung"]));
     }
 
     #[test]

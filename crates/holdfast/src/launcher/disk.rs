@@ -1,6 +1,7 @@
 //! One directory of `--data`, as the launcher sees it: its ports, its process, and why it is idle.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
@@ -53,7 +54,10 @@ pub struct ManagedDisk {
     /// Why its last node ended. Later inspections may replace `fault`, but not this.
     pub last_error: String,
     idle_since_ms: u64,
-    ports: DiskPorts,
+    node_bind: SocketAddr,
+    rest_bind: SocketAddr,
+    /// `None` while one of them cannot be opened.
+    ports: Option<DiskPorts>,
     process: Option<WorkerProcess>,
     /// Processes that were killed and have not ended yet, each with the member that it ran.
     unreaped: Vec<(u32, Option<u64>)>,
@@ -62,10 +66,13 @@ pub struct ManagedDisk {
 
 impl ManagedDisk {
     /// Takes the configuration of the directory's worker.
-    pub async fn open(config: ServerConfig) -> Result<Self, Failure> {
+    pub fn new(config: ServerConfig) -> Self {
         let absolute = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
-        Ok(Self {
-            ports: DiskPorts::open(&config).await?,
+        let rest_bind = config.worker.as_ref().expect("the configuration of a worker").rest_bind;
+        Self {
+            node_bind: config.node_bind,
+            rest_bind,
+            ports: DiskPorts::open(config.node_bind, rest_bind).ok(),
             // Collecting the components drops a slash at the end.
             label: absolute.components().collect::<PathBuf>().display().to_string(),
             path: config.data,
@@ -79,7 +86,15 @@ impl ManagedDisk {
             process: None,
             unreaped: Vec::new(),
             mounts_at_spawn: Vec::new(),
-        })
+        }
+    }
+
+    /// Tries again if the ports are not open yet. A stuck worker of an earlier launcher keeps its UDP port.
+    pub fn open_ports(&mut self) -> Result<(), Failure> {
+        if self.ports.is_none() {
+            self.ports = Some(DiskPorts::open(self.node_bind, self.rest_bind)?);
+        }
+        Ok(())
     }
 
     pub fn directory(&self) -> Directory<'_> {
@@ -121,12 +136,13 @@ impl ManagedDisk {
     pub fn start(&mut self, order: &StartOrder, [s3, rest]: [BorrowedFd<'_>; 2]) -> io::Result<()> {
         self.stage = WorkerStage::Starting;
         self.update_ports();
-        self.ports.discard_datagrams();
+        let ports = self.ports.as_ref().ok_or(io::ErrorKind::NotConnected)?;
+        ports.discard_datagrams();
         let DiskPorts {
             rest: own,
             node,
             gossip,
-        } = &self.ports;
+        } = ports;
         let process = self.process.as_ref().ok_or(io::ErrorKind::NotFound)?;
         process.start(order, [s3, rest, own.fd(), node.fd(), gossip.as_fd()])
     }
@@ -170,8 +186,9 @@ impl ManagedDisk {
     }
 
     pub fn update_ports(&mut self) {
-        self.ports.node.set_served(self.stage >= WorkerStage::Starting);
-        self.ports.rest.set_served(self.stage == WorkerStage::Serving);
+        let Some(ports) = &mut self.ports else { return };
+        ports.node.set_served(self.stage >= WorkerStage::Starting);
+        ports.rest.set_served(self.stage == WorkerStage::Serving);
     }
 
     /// Logs the fault, unless the last attempt ended the same way.

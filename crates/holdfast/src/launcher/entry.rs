@@ -4,7 +4,7 @@
 
 use holdfast_node::founding::Seeds;
 
-use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
+use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig, name_with_suffix};
 use crate::failure::Failure;
 use crate::launcher::channel::{EntryMode, Invitation};
 
@@ -69,12 +69,13 @@ pub fn worker_config(machine: &ServerConfig, index: usize, entry: &EntryMode) ->
     Ok(config)
 }
 
-/// A member may have the name of this position, because it failed there or has moved to another.
+/// A member may have the name of this position, because it failed there or has moved to another. In the
+/// second case it is up, and admission would refuse the name instead of numbering it.
 fn free_name(wanted: &str, invitation: &Invitation) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
     while invitation.names.contains(&name) {
         number += 1;
-        name = format!("{wanted}-{number}");
+        name = name_with_suffix(wanted, &format!("-{number}"));
     }
     name
 }
@@ -99,6 +100,20 @@ mod tests {
         assert!(entries("found = 2", None).is_err());
         let joining = entries("join = 'localhost:1'\ntoken = 't'", None);
         assert_eq!(joining, Ok(vec![Some(EntryMode::Join); 3]));
+    }
+
+    #[test]
+    fn a_numbered_name_stays_within_the_limit() {
+        let longest = "n".repeat(64);
+        let invitation = Invitation {
+            address: String::new(),
+            token: String::new(),
+            host: String::new(),
+            zone: String::new(),
+            names: vec![longest.clone()],
+            takes_disks: true,
+        };
+        assert_eq!(free_name(&longest, &invitation), format!("{}-2", &longest[..62]));
     }
 
     #[test]

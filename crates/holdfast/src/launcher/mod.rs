@@ -5,8 +5,8 @@
 //! directory runs in its worker. So a disk that hangs blocks only a process that can be killed, and an
 //! idle disk can be unmounted.
 //!
-//! **Weak:** a killed worker that is stuck in the kernel keeps its copies of the listening sockets. They do not
-//! hinder this launcher, but a new one cannot open the ports before that process has ended.
+//! **Weak:** a killed worker that is stuck in the kernel keeps its UDP port, so after a restart of the launcher its
+//! directory stays idle until that process has ended. If the launcher itself was killed, it keeps the shared ports too.
 
 mod channel;
 mod check;
@@ -16,6 +16,7 @@ mod entry;
 mod fault;
 mod file_system;
 mod link;
+mod origin;
 mod process;
 mod reporter;
 mod restarts;
@@ -67,7 +68,7 @@ fn launch(config: &ServerConfig, sources: Sources) -> Result<(), Failure> {
     let runtime = runtime.map_err(|error| Failure::io("the launcher cannot be started", &error))?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        match Supervisor::open(config, sources).await?.run(&mut signals).await? {
+        match Supervisor::open(config, sources)?.run(&mut signals).await? {
             Conclusion::Stopped => info!("all workers have ended cleanly"),
             Conclusion::Left { was_drained } => membership::end(was_drained, &mut signals).await?,
         }

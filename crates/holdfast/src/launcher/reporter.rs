@@ -51,6 +51,7 @@ pub struct NodeReporter<'a> {
     roster: watch::Sender<Roster>,
     early_heartbeat: JoinHandle<()>,
     inviting: Option<JoinHandle<()>>,
+    declaring: Option<JoinHandle<()>>,
     /// Keeps the node from being dropped, which would block on a hung disk.
     node: Option<RunningNode>,
     metrics: Option<OwnMetrics>,
@@ -81,6 +82,7 @@ impl<'a> NodeReporter<'a> {
                 period,
             )),
             inviting: None,
+            declaring: None,
             node: None,
             metrics: None,
             opened: None,
@@ -156,7 +158,12 @@ impl<'a> NodeReporter<'a> {
             (Order::Roster(roster), Some(_)) => drop(self.roster.send_replace(roster)),
             (Order::Accept { predecessor }, Some(node)) => {
                 let _ = self.opened.take().map(|opened| opened.send(()));
-                tokio::spawn(layout_duties::run(node, predecessor.map(NodeId)));
+                if let Some(predecessor) = predecessor {
+                    tokio::spawn(layout_duties::take_place(node, NodeId(predecessor)));
+                }
+            }
+            (Order::DeclareDisks, Some(node)) if self.declaring.is_none() => {
+                self.declaring = Some(tokio::spawn(layout_duties::declare_disks(node)));
             }
             (Order::Invite, Some(node)) if self.inviting.as_ref().is_none_or(JoinHandle::is_finished) => {
                 let address = self.config.node_advertise.clone();

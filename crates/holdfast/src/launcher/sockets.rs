@@ -3,16 +3,20 @@
 //! The kernel completes connections to a listening socket even if nobody accepts them. So the launcher
 //! accepts and closes them while no worker does, or clients and members would wait in vain.
 
+use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
+use rustix::net::{Shutdown, shutdown};
+use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;
 
-use crate::config::ServerConfig;
 use crate::failure::Failure;
 use crate::server::ports::open_failed;
 
+/// The same as that of a node without a launcher.
+const BACKLOG: u32 = 128;
 /// The pause after a failed accept, which would otherwise fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Bounds the time spent on old datagrams if new ones keep arriving.
@@ -25,11 +29,9 @@ pub struct HeldPort {
 }
 
 impl HeldPort {
-    pub async fn open(port: &str, flag: &str, address: SocketAddr) -> Result<Self, Failure> {
-        let listener = tokio::net::TcpListener::bind(address).await;
-        let listener = listener.and_then(tokio::net::TcpListener::into_std);
+    pub fn open(port: &str, flag: &str, address: SocketAddr) -> Result<Self, Failure> {
         Ok(Self {
-            listener: listener.map_err(|error| open_failed(port, flag, address, &error))?,
+            listener: listen(address).map_err(|error| open_failed(port, flag, address, &error))?,
             refusing: None,
         })
     }
@@ -49,6 +51,25 @@ impl HeldPort {
     }
 }
 
+impl Drop for HeldPort {
+    /// A killed worker that is stuck in the kernel keeps its copy of the socket. A shutdown ends the listening
+    /// for all copies, so that the next launcher can open the port.
+    fn drop(&mut self) {
+        self.refusing.take().inspect(JoinHandle::abort);
+        let _ = shutdown(&self.listener, Shutdown::Read);
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)?.into_std()
+}
+
 async fn refuse(listener: tokio::net::TcpListener) {
     loop {
         if listener.accept().await.is_err() {
@@ -65,14 +86,12 @@ pub struct DiskPorts {
 }
 
 impl DiskPorts {
-    /// Takes the configuration of that directory's worker.
-    pub async fn open(config: &ServerConfig) -> Result<Self, Failure> {
-        let own_rest = config.worker.as_ref().expect("the configuration of a worker").rest_bind;
-        let gossip = || UdpSocket::bind(config.node_bind).and_then(|udp| udp.set_nonblocking(true).map(|()| udp));
+    pub fn open(node: SocketAddr, own_rest: SocketAddr) -> Result<Self, Failure> {
+        let gossip = || UdpSocket::bind(node).and_then(|udp| udp.set_nonblocking(true).map(|()| udp));
         Ok(Self {
-            node: HeldPort::open("node", "--node-bind", config.node_bind).await?,
-            rest: HeldPort::open("disk's REST", "--node-bind", own_rest).await?,
-            gossip: gossip().map_err(|error| open_failed("UDP node", "--node-bind", config.node_bind, &error))?,
+            node: HeldPort::open("node", "--node-bind", node)?,
+            rest: HeldPort::open("disk's REST", "--node-bind", own_rest)?,
+            gossip: gossip().map_err(|error| open_failed("UDP node", "--node-bind", node, &error))?,
         })
     }
 
@@ -83,5 +102,20 @@ impl DiskPorts {
                 break;
             }
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_of_the_socket_stops_listening_with_the_launcher() {
+        let port = HeldPort::open("S3", "--s3-bind", ([127, 0, 0, 1], 0).into()).expect("opens");
+        let stuck_copy = port.listener.try_clone().expect("copies");
+        let address = stuck_copy.local_addr().expect("bound");
+        assert!(listen(address).is_err());
+        drop(port);
+        assert_eq!(rustix::net::sockopt::socket_acceptconn(&stuck_copy), Ok(false));
     }
 }

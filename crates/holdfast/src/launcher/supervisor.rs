@@ -8,17 +8,19 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
 use tracing::{info, warn};
 
-use crate::config::{ServerConfig, Sources};
+use crate::config::{BootstrapMode, ServerConfig, Sources};
 use crate::failure::{Changes, Exit, Failure};
 use crate::launcher::channel::{Ending, EntryMode, Invitation, Order, Report, StartOrder};
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, judge};
 use crate::launcher::disk::{ManagedDisk, WorkerStage};
 use crate::launcher::entry::first_entries;
 use crate::launcher::fault::DiskFault;
+use crate::launcher::origin::ExpectedOrigin;
 use crate::launcher::process::{ProcessEvent, ProcessEventKind};
 use crate::launcher::restarts::{Due, RestartPolicy, TICKS_PER_TIMEOUT};
 use crate::launcher::roster::Roster;
 use crate::launcher::sockets::HeldPort;
+use crate::server::bootstrap::check_intended;
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{supervisor as systemd, welcome};
 
@@ -51,6 +53,7 @@ enum Phase {
 pub struct Supervisor<'a> {
     config: &'a ServerConfig,
     sources: Sources,
+    origin: ExpectedOrigin,
     phase: Phase,
     disks: Vec<ManagedDisk>,
     /// The S3 and the REST port.
@@ -71,20 +74,18 @@ pub struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    /// Opens all ports.
-    pub async fn open(config: &'a ServerConfig, sources: Sources) -> Result<Self, Failure> {
+    /// Opens the ports. Only the shared ones are needed at once.
+    pub fn open(config: &'a ServerConfig, sources: Sources) -> Result<Self, Failure> {
         let shared = [
-            HeldPort::open("S3", "--s3-bind", config.s3_bind).await?,
-            HeldPort::open("REST", "--rest-bind", config.rest_bind).await?,
+            HeldPort::open("S3", "--s3-bind", config.s3_bind)?,
+            HeldPort::open("REST", "--rest-bind", config.rest_bind)?,
         ];
-        let mut disks = Vec::new();
-        for index in 0..config.directories.len() {
-            disks.push(ManagedDisk::open(config.for_disk(index)).await?);
-        }
+        let disks = Vec::from_iter((0..config.directories.len()).map(|index| ManagedDisk::new(config.for_disk(index))));
         let (event_sender, events) = mpsc::unbounded_channel();
         Ok(Self {
             config,
             sources,
+            origin: ExpectedOrigin::of(config),
             phase: Phase::Inspecting,
             policy: RestartPolicy::new(disks.len()),
             disks,
@@ -230,7 +231,12 @@ impl<'a> Supervisor<'a> {
                     self.ask_for_invitation();
                 }
             }
-            Report::Invitation(invitation) => self.admit(&invitation),
+            // A disk that was moved here would pass the host of its former machine on (rule K6).
+            Report::Invitation(invitation) => {
+                if self.other_host(index).is_none() {
+                    self.admit(&invitation);
+                }
+            }
             Report::Member { id, role, removed } => {
                 disk.stage = disk.stage.max(WorkerStage::Running);
                 self.has_had_member = true;
@@ -277,6 +283,15 @@ impl<'a> Supervisor<'a> {
         self.publish();
         let predecessor = self.roster.predecessor(&self.disks[index].label);
         self.disks[index].send(&Order::Accept { predecessor });
+        self.declare_disks();
+        if let Some(host) = self.other_host(index) {
+            warn!(
+                disk = self.disks[index].label,
+                host,
+                advice = "move it back; or run `holdfast cluster drain` for its member, then erase it and add it here",
+                "this disk came from another machine, and still counts for that host. So two copies may lie on this machine"
+            );
+        }
         if !std::mem::replace(&mut self.has_served, true) && self.phase != Phase::Stopping {
             systemd::ready("serving");
             welcome::show(&self.config.for_disk(index));
@@ -314,7 +329,17 @@ impl<'a> Supervisor<'a> {
     }
 
     fn verdicts(&self) -> Vec<DiskVerdict> {
-        judge(&self.directories(), self.config.allow_shared_disk)
+        judge(&self.directories(), &self.origin, self.config.allow_shared_disk)
+    }
+
+    /// The host of this directory's member, if that is not this machine's.
+    fn other_host(&self, index: usize) -> Option<&str> {
+        let directories = self.directories();
+        let host = directories[index].host()?;
+        let verdicts = directories.iter().zip(self.verdicts());
+        let members = verdicts.filter(|(_, verdict)| *verdict == DiskVerdict::Member);
+        let hosts = Vec::from_iter(members.filter_map(|(directory, _)| directory.host()));
+        (host != self.origin.own_host(&hosts)).then_some(host)
     }
 
     /// Starts the members that wait, and dismisses the directories that are refused.
@@ -334,7 +359,8 @@ impl<'a> Supervisor<'a> {
         }
         for index in waiting.iter().filter(|index| verdicts[**index] == DiskVerdict::Member) {
             let stored = &self.disks[*index].roster;
-            if !self.has_had_member && stored.generation > self.roster.generation {
+            // The roster of a disk that was moved here describes another machine.
+            if !self.has_had_member && stored.generation > self.roster.generation && self.other_host(*index).is_none() {
                 self.roster = stored.clone();
             }
         }
@@ -366,6 +392,10 @@ impl<'a> Supervisor<'a> {
             self.phase = Phase::Running;
         } else if is_complete {
             check_start(&self.directories(), verdicts)?;
+            self.disks.iter_mut().try_for_each(ManagedDisk::open_ports)?;
+            if matches!(self.config.bootstrap, BootstrapMode::Alone) {
+                check_intended(self.config)?;
+            }
             let begun = self.disks.iter().position(|disk| disk.has_begun_founding);
             let entries = first_entries(&self.config.bootstrap, self.disks.len(), begun)?;
             self.phase = Phase::Founding;
@@ -389,7 +419,18 @@ impl<'a> Supervisor<'a> {
 
     fn ask_for_invitation(&self) {
         if self.phase == Phase::Running && !self.at_stage(WorkerStage::Inspected).is_empty() {
+            self.declare_disks();
             self.broadcast(&Order::Invite);
+        }
+    }
+
+    /// The layout's flag ends the way back to earlier releases. So it is set only once a second directory is a
+    /// member or waits to join, and not for a mistyped path.
+    fn declare_disks(&self) {
+        let usable = self.disks.iter().filter(|disk| disk.stage >= WorkerStage::Inspected);
+        if usable.count() > 1 {
+            let serving = self.disks.iter().filter(|disk| disk.stage == WorkerStage::Serving);
+            serving.for_each(|disk| disk.send(&Order::DeclareDisks));
         }
     }
 
@@ -416,6 +457,9 @@ impl<'a> Supervisor<'a> {
     }
 
     fn start(&mut self, index: usize, entry: EntryMode) {
+        if let Err(failure) = self.disks[index].open_ports() {
+            return self.end(index, Some(DiskFault::new(IdleCause::Refused, failure)));
+        }
         let (disk, is_member) = (&mut self.disks[index], entry == EntryMode::Member);
         self.policy.heard(index);
         self.policy.started(index, !is_member);

@@ -100,10 +100,12 @@ pub async fn bootstrap(
 
 /// Refuses to found a cluster of one node by default, if others can reach this node. Its data
 /// directory may be empty only because a disk is not mounted, and clients must not be served an
-/// empty cluster. A command that describes a whole store says that a new one is meant.
+/// empty cluster. A command that describes a whole store says that a new one is meant. Several
+/// directories need no such sign while each must have a disk of its own (rule K1).
 pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
     let mut bound = [config.s3_bind, config.rest_bind, config.node_bind].into_iter();
-    if config.is_standalone || bound.all(|address| address.ip().is_loopback()) {
+    let are_mounts_checked = config.needs_launcher() && !config.allow_shared_disk;
+    if config.is_standalone || are_mounts_checked || bound.all(|address| address.ip().is_loopback()) {
         return Ok(());
     }
     Err(Failure::usage(
@@ -200,5 +202,14 @@ mod tests {
         assert!(check_intended(&of("127.0.0.1")).is_ok() && check_intended(&of("::1")).is_ok());
         let refused = check_intended(&of("::")).expect_err("its disk may not be mounted");
         assert!(refused.advice.contains("--found 1"), "{refused}");
+    }
+
+    #[test]
+    fn several_directories_must_say_so_only_if_they_may_share_a_disk() {
+        for is_shared in [false, true] {
+            let lines = format!("data = '/mnt/d{{1..2}}'\nbind = '::'\nallow_shared_disk = {is_shared}");
+            let config = resolve(toml::from_str(&lines).expect("settings")).expect("valid");
+            assert_eq!(check_intended(&config).is_err(), is_shared);
+        }
     }
 }

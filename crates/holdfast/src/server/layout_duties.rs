@@ -32,13 +32,16 @@ enum DutyStep {
     Propose(LayoutChange),
 }
 
-/// Carries out both duties, and returns when nothing is left to do. `predecessor` has failed at this worker's path.
-pub async fn run(node: RunningNode, predecessor: Option<NodeId>) {
+/// Returns once the layout says that members are disks.
+pub async fn declare_disks(node: RunningNode) {
     let declare = |layout: &Layout| layout.change_to_disks().map_or(DutyStep::Done, DutyStep::Propose);
     if fulfil(&node, "further disks cannot join yet", declare).await {
         info!("the cluster now counts its members as disks");
     }
-    let Some(predecessor) = predecessor else { return };
+}
+
+/// Returns when nothing is left to do. `predecessor` has failed at this worker's path.
+pub async fn take_place(node: RunningNode, predecessor: NodeId) {
     let succeed = |layout: &Layout| succession(layout, &node.members(), node.node(), predecessor);
     if fulfil(
         &node,

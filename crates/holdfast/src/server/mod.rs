@@ -8,7 +8,7 @@
 
 mod admission;
 mod auto_tls;
-mod bootstrap;
+pub mod bootstrap;
 pub mod check;
 pub mod client_limits;
 pub mod data_dir;
@@ -382,7 +382,8 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
     ApiConfig {
         session_key: Some(node.identity().secret.derive("console sessions")),
         disks: HostDisks {
-            own_path: std::path::absolute(&config.data).ok(),
+            // Without a slash at the end, as the launcher names an idle directory.
+            own_path: (std::path::absolute(&config.data).ok()).map(|path| path.components().collect()),
             idle: worker.map(|worker| worker.idle.clone()),
         },
         worker: worker.map(|worker| worker.frontends.clone()),

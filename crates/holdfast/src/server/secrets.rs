@@ -54,7 +54,8 @@ pub fn keep_files_current(
     let mut last = None;
     let mut update = move || {
         let current = current(config, node);
-        if last.as_ref() != Some(&current) {
+        // All workers of a machine have the same settings, so the first one speaks for them.
+        if last.as_ref() != Some(&current) && config.worker.as_ref().is_none_or(|slot| slot.index == 0) {
             warn_of_unused(config, &current.0, &current.1);
         }
         let (root, token) = last.insert(current);

@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use holdfast_client::shell_quote::quote;
 use tracing::info;
 
 use crate::config::{LogFormat, ServerConfig};
@@ -21,12 +22,14 @@ pub fn show(config: &ServerConfig) {
         );
         return;
     }
+    let env = format!("holdfast env --data {}", quote(&data.display().to_string()));
     let lines = [
         "Holdfast is ready.".to_owned(),
         format!("console      {console}"),
         format!("S3           {s3}  (region {})", config.region),
         format!("root key     in {root_key}"),
         format!("admin token  in {admin_token}"),
+        format!("for a shell  eval \"$({env})\""),
     ];
     let _ = std::io::stderr().write_all(format!("\n{}\n\n", lines.join("\n  ")).as_bytes());
 }

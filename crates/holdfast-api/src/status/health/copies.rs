@@ -112,8 +112,22 @@ impl ClusterHealth<'_> {
         findings.extend(self.catching_up());
         findings.extend(self.too_few_nodes());
         for finding in &mut findings {
-            if finding.kind == FindingKind::Unavailable {
-                finding.advice = self.advice_on_failing_requests();
+            match finding.kind {
+                FindingKind::Unavailable => finding.advice = self.advice_on_failing_requests(),
+                FindingKind::SingleCopy | FindingKind::FewerNodesThanCopies if self.spare_disks().next().is_some() => {
+                    "add the spare disks with `holdfast cluster add`: the missing copies follow"
+                        .clone_into(&mut finding.advice);
+                }
+                FindingKind::AllNodesNeeded | FindingKind::FewerNodesThanCopies
+                    if self.has_disks() && self.view.members.len() == 2 =>
+                {
+                    "add a third disk: name it in --data, and restart the server".clone_into(&mut finding.advice);
+                }
+                FindingKind::AllNodesNeeded if self.has_disks() => {
+                    "add a disk, or use buckets whose r and w are smaller than the number of disks"
+                        .clone_into(&mut finding.advice);
+                }
+                _ => {}
             }
         }
         findings

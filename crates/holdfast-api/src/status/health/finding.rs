@@ -284,12 +284,15 @@ impl FindingKind {
             Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
                 "start the members that are down, and free space on full disks; else use `holdfast cluster remove` \
-                 for a dead member, or `holdfast cluster cancel` in step 1"
+                 or `replace` for a dead member, or `holdfast cluster cancel` in step 1"
             }
             Self::Changing => "keep all nodes up; `holdfast cluster layout --wait` shows the progress",
             Self::Refilling => "keep the other nodes up until the data is copied back",
             Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
-            Self::Maintenance => "start the node when its maintenance is over",
+            Self::Maintenance => {
+                "start the node when its maintenance is over, and then end the mark with `holdfast cluster \
+                 maintenance NAME --off`"
+            }
             Self::CopiesMissing => "stop no other node until all nodes are up and have disk space",
             Self::CatchingUp => "stop no node until that is done; if it lasts, run `holdfast repair`",
             Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",

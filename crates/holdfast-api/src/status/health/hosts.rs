@@ -77,8 +77,11 @@ impl ClusterHealth<'_> {
         let is_apart = |member: &&MemberStatus| !member.up && !absent.contains_key(self.host(member.id));
         let disks = members.iter().filter(is_apart).count();
         let hosts = self.host_count(members.iter().map(|member| member.id));
+        // A dead disk and the new one at its path count once.
+        let is_swapped = |old: &&MemberStatus| !old.up && self.members_up().any(|new| self.has_path_of(new, old));
+        let all = members.len() - members.iter().filter(is_swapped).count();
         let subject = match (absent.len(), disks) {
-            (0, _) => format!("{disks} of {} disks", members.len()),
+            (0, _) => format!("{disks} of {} disks", all.max(disks)),
             (down, 0) => format!("{down} of {hosts} hosts"),
             (down, _) => format!(
                 "{down} of {hosts} hosts and {}",

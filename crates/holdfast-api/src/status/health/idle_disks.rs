@@ -149,8 +149,8 @@ impl ClusterHealth<'_> {
 
     fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> String {
         let dead = member.filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
-        if let Some(command) = dead.and_then(|dead| self.command_to_replace(dead)) {
-            return format!("a new disk has joined in its place: run {command}. {SECRETS_WARNING}");
+        if dead.is_some_and(|dead| self.is_swapped(dead)) {
+            return format!("{}. {SECRETS_WARNING}", self.swap_advice());
         }
         // The autopilot acts only while no other member is down (rule L2).
         let is_automatic = self.layout.settings().replace_after_ms > 0
@@ -188,7 +188,10 @@ impl ClusterHealth<'_> {
         let swap = format!("mount an empty disk at {path}: {then}. {SECRETS_WARNING}");
         match idle.disk.cause {
             IdleCause::Failed | IdleCause::Hung => format!("{check}. If it is broken, {swap}"),
-            IdleCause::Retired | IdleCause::Removed => swap,
+            IdleCause::Retired => {
+                format!("repair its file system (fsck) and restart the server, which takes it back. Or {swap}")
+            }
+            IdleCause::Removed => format!("take the path out of --data at the next restart, or {swap}"),
             IdleCause::NotMounted => format!("mount the disk again. If it is broken, {swap}"),
             IdleCause::Full => {
                 format!("enlarge the file system of {path}, or delete other files on it; it is retried once a minute")
@@ -197,9 +200,9 @@ impl ClusterHealth<'_> {
                 "" => format!("remove the cause, or mount an empty disk at {path}; it is retried once a minute"),
                 advice => format!("{advice}; it is retried once a minute"),
             },
-            IdleCause::Waiting => {
+            IdleCause::Waiting => self.forced_removal().unwrap_or_else(|| {
                 "keep all members up, and finish an upgrade; the disk then joins by itself".to_owned()
-            }
+            }),
         }
     }
 }

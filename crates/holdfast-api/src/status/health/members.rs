@@ -9,6 +9,7 @@ use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
+use crate::status::layout_change::member_names;
 use crate::status::wording::{bytes_text, counted, duration_text, join_names, progress_text, why_name};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
@@ -60,22 +61,32 @@ impl ClusterHealth<'_> {
                 && !hosts.contains_key(self.host(member.id))
         });
         let (planned, down): (Vec<_>, Vec<_>) = absent.partition(|member| member.maintenance);
-        let start = if self.has_disks() {
-            "start Holdfast on the host of each disk that is down; if it runs, its log has the cause"
-        } else {
+        let (swapped, down): (Vec<_>, Vec<_>) = down.into_iter().partition(|member| self.is_swapped(member));
+        if !swapped.is_empty() {
+            // No duration is given, because gossip's is that of the last change of state, which a swap can renew.
+            let names = member_names(self.layout, swapped.iter().map(|member| member.id));
+            findings.push(HealthFinding {
+                kind: FindingKind::NodeDown,
+                text: match swapped.len() {
+                    1 => format!("{names} is down, and a new disk has joined at its path."),
+                    _ => format!("{names} are down, and new disks have joined at their paths."),
+                },
+                advice: self.swap_advice(),
+            });
+        }
+        let host_runs = |dead: &&MemberStatus| self.members_up().any(|up| self.host(up.id) == self.host(dead.id));
+        let start = if !self.has_disks() {
             FindingKind::NodeDown.advice()
-        };
-        let command = match down[..] {
-            [dead] => self.command_to_replace(dead),
-            _ => None,
+        } else if down.iter().all(host_runs) {
+            "a disk that you have just swapped joins within a minute. Otherwise read the log of its host, and check \
+             that --data names the disk"
+        } else {
+            "start Holdfast on the host of each disk that is down; if it runs, its log has the cause"
         };
         findings.extend((!down.is_empty()).then(|| HealthFinding {
             kind: FindingKind::NodeDown,
             text: self.down_members(&down),
-            advice: match command {
-                Some(command) => format!("a new disk has joined in its place: run {command}"),
-                None => format!("{start}. {}", self.replacement_advice(&down)),
-            },
+            advice: format!("{start}. {}", self.replacement_advice(&down)),
         }));
         for member in planned {
             findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));

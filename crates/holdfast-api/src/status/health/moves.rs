@@ -99,9 +99,18 @@ impl ClusterHealth<'_> {
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
         };
-        let mut findings = Vec::from_iter(stuck.clone().map(|why| FindingKind::ChangeStuck.says(why)));
+        let advice = if stuck.is_some() && self.view.members.iter().any(|dead| !dead.up && self.is_swapped(dead)) {
+            self.swap_advice()
+        } else {
+            FindingKind::ChangeStuck.advice().to_owned()
+        };
+        let mut findings = Vec::from_iter(stuck.clone().map(|text| HealthFinding {
+            kind: FindingKind::ChangeStuck,
+            text,
+            advice: advice.clone(),
+        }));
         findings.extend((phase != ChangePhase::Idle).then(|| FindingKind::Changing.says(sentence.clone())));
-        let stuck = stuck.map(|why| format!("{why} What to do: {}.", FindingKind::ChangeStuck.advice()));
+        let stuck = stuck.map(|why| format!("{why} What to do: {advice}."));
         (
             ChangeProgress {
                 phase,

@@ -3,26 +3,33 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::shell_quote::quote;
-use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::{MemberRole, N_ALL};
+use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::status::layout_change::member_names;
 
 impl ClusterHealth<'_> {
     pub(super) fn spare_findings(&self) -> Vec<HealthFinding> {
         let (mut findings, mut further) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let swaps = self.swaps();
+        if !swaps.is_empty() {
+            let new = self.places(swaps.iter().map(|(_, spare)| *spare));
+            let old = member_names(self.layout, swaps.iter().map(|(dead, _)| dead.id));
+            findings.push(HealthFinding {
+                kind: FindingKind::DiskUnused,
+                text: match swaps.len() {
+                    1 => format!("The new disk {new} is a spare, and can take the place of {old}."),
+                    _ => format!("The new disks {new} are spares, and can take the places of {old}."),
+                },
+                advice: self.swap_advice(),
+            });
+        }
         for spare in self.spare_disks() {
-            match self.predecessor(spare) {
-                Some(dead) => findings.push(HealthFinding {
-                    kind: FindingKind::DiskUnused,
-                    text: format!(
-                        "The new disk {} is a spare, and can take the place of {}.",
-                        self.places([spare]),
-                        dead.name
-                    ),
-                    advice: format!("run {}", self.replace_command(dead, spare)),
-                }),
-                None => further.entry(self.host(spare.id)).or_default().push(spare),
+            if swaps.iter().all(|(_, new)| new.id != spare.id) {
+                further.entry(self.host(spare.id)).or_default().push(spare);
             }
         }
         for spares in further.into_values() {
@@ -41,10 +48,64 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    /// The command that replaces a dead member by the spare that has joined at its path.
-    pub(super) fn command_to_replace(&self, dead: &MemberStatus) -> Option<String> {
-        let succeeds = |spare: &&MemberStatus| self.predecessor(spare).is_some_and(|member| member.id == dead.id);
-        Some(self.replace_command(dead, self.spare_disks().find(succeeds)?))
+    /// Whether a dead member serves in the layout, and a spare has joined at its path.
+    pub(super) fn is_swapped(&self, dead: &MemberStatus) -> bool {
+        self.swaps().iter().any(|(old, _)| old.id == dead.id)
+    }
+
+    /// How the new disks get the places of the dead ones. It is one command for all, because the replacement of
+    /// one dead member waits for the others.
+    pub(super) fn swap_advice(&self) -> String {
+        let (layout, swaps) = (self.layout, self.swaps());
+        let names = swaps.iter().flat_map(|(dead, spare)| [dead, spare]);
+        let names = Vec::from_iter(names.map(|member| self.argument(member))).join(" ");
+        let command = format!("holdfast cluster replace {names}");
+        let is_missed = |other: &&MemberStatus| {
+            !other.up && layout.is_serving(other.id) && swaps.iter().all(|(dead, _)| dead.id != other.id)
+        };
+        let missed = member_names(layout, self.view.members.iter().filter(is_missed).map(|other| other.id));
+        if !missed.is_empty() {
+            format!(
+                "first bring back {missed}, because `{command}` would wait for that. Swap what is lost for good too: \
+                 the status then prints one command for all"
+            )
+        } else if self.must_give_up(swaps.iter().map(|(dead, _)| *dead)) {
+            format!(
+                "run `{command} --give-up`. That gives up for good the writes that only the dead disks held. With \
+                 two dead disks and three copies, these are at most the newest writes"
+            )
+        } else if layout.settings().replace_after_ms > 0 && swaps.len() == 1 && !layout.is_joint() {
+            format!(
+                "wait a minute, in which the new disk takes over by itself. If it does not, its log says why, and \
+                 `{command}` acts at once"
+            )
+        } else {
+            format!("run `{command}`")
+        }
+    }
+
+    /// The way out if the dead members take the majority along, so that no new disk can be admitted.
+    pub(super) fn forced_removal(&self) -> Option<String> {
+        let voters = Vec::from_iter(self.layout.voters());
+        let is_dead = |member: &&MemberStatus| !member.up && voters.contains(&member.id);
+        let dead = Vec::from_iter(self.view.members.iter().filter(is_dead).map(|dead| self.argument(dead)));
+        (voters.len() - dead.len() < majority(voters.len())).then(|| {
+            format!(
+                "no majority is up to admit it, so bring back the disks that are down. Only if they are lost for \
+                 good, run `holdfast cluster remove {} --force`, which gives up the writes that only they held",
+                dead.join(" ")
+            )
+        })
+    }
+
+    /// Whether the core refuses to remove these members without `--give-up`. The default stands for the hidden buckets.
+    fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
+        let mut gone = self.layout.with_role(MemberRole::Gone);
+        gone.extend(dead.map(|member| member.id));
+        let rows = self.buckets.iter().map(|(_, row)| self.layout.settled_settings(*row));
+        let quorums = rows.map(|row| (row.n, row.w));
+        let quorums = quorums.chain([(N_DEFAULT, N_DEFAULT), (N_ALL, N_ALL)]).collect();
+        !self.layout.at_risk(&gone, &quorums).is_empty()
     }
 
     /// How a command line must name this member: by its id if its name could mean something else.
@@ -57,26 +118,31 @@ impl ClusterHealth<'_> {
         }
     }
 
-    fn replace_command(&self, dead: &MemberStatus, spare: &MemberStatus) -> String {
-        let (old, new) = (self.argument(dead), self.argument(spare));
-        format!("`holdfast cluster replace {old} {new}`")
-    }
-
-    fn spare_disks(&self) -> impl Iterator<Item = &MemberStatus> {
+    pub(super) fn spare_disks(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members_up()
             .filter(|member| self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
     }
 
-    /// The dead member that served at the path of this spare. If this node never had its report, the names
-    /// decide, because a launcher names a member after its path.
-    fn predecessor(&self, spare: &MemberStatus) -> Option<&MemberStatus> {
-        self.view.members.iter().find(|dead| {
-            let is_at_its_path = || match (self.path(dead.id), self.path(spare.id)) {
+    /// Each dead member that serves in the layout, with the spare that has joined at its path. No spare is named twice.
+    fn swaps(&self) -> Vec<(&MemberStatus, &MemberStatus)> {
+        let mut spares = Vec::from_iter(self.spare_disks());
+        let dead = (self.view.members.iter()).filter(|member| !member.up && self.layout.is_serving(member.id));
+        let mut swaps = Vec::from_iter(dead.filter_map(|dead| {
+            let index = spares.iter().position(|spare| self.has_path_of(spare, dead))?;
+            Some((dead, spares.remove(index)))
+        }));
+        swaps.sort_by_key(|&(dead, _)| (dead.name.len(), &dead.name));
+        swaps
+    }
+
+    /// Whether two members are at one path of one host. If this node lacks a report, the names decide, because a
+    /// launcher names a member after its path.
+    pub(super) fn has_path_of(&self, new: &MemberStatus, old: &MemberStatus) -> bool {
+        self.host(old.id) == self.host(new.id)
+            && match (self.path(old.id), self.path(new.id)) {
                 (Some(old), Some(new)) => old == new,
-                _ => without_number(&dead.name) == without_number(&spare.name),
-            };
-            !dead.up && self.layout.is_serving(dead.id) && self.host(dead.id) == self.host(spare.id) && is_at_its_path()
-        })
+                _ => without_number(&old.name) == without_number(&new.name),
+            }
     }
 }
 

@@ -43,6 +43,18 @@ pub(crate) fn members_named<'a>(layout: &'a Layout, name: &str) -> ApiResult<Nam
     Ok(NamedMembers::Host(disks))
 }
 
+/// A node that has added disks often has the name of its host. Once it has left, a repeated command with that name
+/// must not take the whole machine out.
+pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ApiResult<()> {
+    match members_named(layout, name)? {
+        NamedMembers::Host(_) if !name.starts_with(HOST_PREFIX) => Err(Problem::bad_request(
+            format!("{name} is a host, and no member has that name"),
+            "to take all its disks out of the cluster, write host:NAME",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// A node that has added disks keeps its name, which is often also that of its host. So an operator who means
 /// the machine may name only its first disk.
 pub(crate) fn one_disk_warning(layout: &Layout, member: &Member) -> Option<String> {

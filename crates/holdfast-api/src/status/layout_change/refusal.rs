@@ -69,8 +69,8 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
                     ""
                 }
             ),
-            "start one of them and drain it; if they are lost for good, `holdfast cluster remove --give-up` lists the \
-             partitions and does without those writes",
+            "start one of them and drain it; if they are lost for good, the same `remove` or `replace` with `--give-up` \
+             lists the partitions and does without those writes",
         ),
         LayoutRefusal::IsDown(node) => conflict(
             "member_down",

@@ -11,6 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
+use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::problem::{ApiResult, Problem};
@@ -100,6 +101,9 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
         }
         Ok(ids)
     };
+    for name in request.remove.iter().chain(&request.drain) {
+        refuse_bare_host(layout, name)?;
+    }
     let removed = ids(&request.remove, &[Serving, Spare, Leaving, Gone])?;
     let mut leaving = ids(&request.drain, &[Serving, Spare])?;
     let mut edits = Vec::from_iter(request.cancel.then_some(LayoutEdit::Cancel));

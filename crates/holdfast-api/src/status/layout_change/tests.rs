@@ -236,6 +236,8 @@ fn adding_a_host_adds_its_spares() {
     assert_eq!(edited_names(&shown), ["a-d4"]);
     let shown = preview_of_disks(&layout, "", json!({"add": ["new"]})).unwrap();
     assert_eq!(edited_names(&shown), ["new-d1", "new-d2"]);
+    let refused = preview_of_disks(&layout, "", json!({"drain": ["new"]})).unwrap_err();
+    assert_eq!(refused.error, "bad_request");
     assert_eq!(shown["warnings"], json!([]));
     let summary = shown["summary"].to_string();
     assert!(

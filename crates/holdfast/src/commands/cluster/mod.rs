@@ -142,7 +142,11 @@ async fn maintenance(rest: &RestArgs, node: &str, on: bool, json: bool) -> Resul
         0 | 1 => format!("{node} is"),
         count => format!("All {count} members of {node} are"),
     };
-    let sentence = format!("{subject} {} maintenance.", if on { "in" } else { "no longer in" });
+    let sentence = if on {
+        format!("{subject} in maintenance. The mark outlasts restarts, until you repeat this command with --off.")
+    } else {
+        format!("{subject} no longer in maintenance.")
+    };
     if !json {
         print_warnings(answer.warning.as_slice());
     }

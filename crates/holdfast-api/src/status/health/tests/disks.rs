@@ -177,3 +177,41 @@ fn a_spare_comes_with_its_command() {
         &format!("`holdfast cluster add {}`", NodeId(6)),
     );
 }
+
+/// Five disks, of which these have died and have a spare at their path.
+fn swapped(bays: &[usize]) -> Story {
+    let mut story = Story::of_disks(5 + bays.len() as u64);
+    story.spares = bays.len();
+    for (spare, bay) in (6..).zip(bays) {
+        story.member(spare).name = format!("a-d{bay}-2");
+        story.report(spare as u64).path = Some(format!("/mnt/d{bay}"));
+        story = story.down(*bay, 2);
+    }
+    story
+}
+
+#[test]
+fn one_swapped_disk_takes_over_by_itself() {
+    let story = swapped(&[3]);
+    story.advises(FindingKind::NodeDown, "takes over by itself");
+    story.advises(FindingKind::NodeDown, "`holdfast cluster replace a-d3 a-d3-2`");
+    let story = story.down(4, 2);
+    story.advises(FindingKind::DiskUnused, "first bring back a-d4");
+}
+
+#[test]
+fn two_swapped_disks_get_one_command() {
+    let story = swapped(&[2, 4]);
+    let command = "`holdfast cluster replace a-d2 a-d2-2 a-d4 a-d4-2 --give-up`";
+    story.advises(FindingKind::NodeDown, command);
+    story.advises(FindingKind::DiskUnused, command);
+    let summary = story.judge();
+    assert!(summary.headline.ends_with("2 of 5 disks are down."));
+    assert!(!summary.sentence.contains("is down for"));
+}
+
+#[test]
+fn a_disk_that_no_majority_can_admit_names_the_forced_removal() {
+    let story = Story::of_disks(4).down(2, 60).down(3, 60).idle(5, IdleCause::Waiting);
+    story.advises(FindingKind::DiskUnused, "`holdfast cluster remove a-d2 a-d3 --force`");
+}

@@ -53,6 +53,9 @@ pub enum LayoutCommand {
         old: String,
         /// Name or id of the spare
         new: String,
+        /// Further pairs of OLD and NEW. Replace several dead members in one command, because each waits for the others
+        #[arg(value_name = "MORE")]
+        more: Vec<String>,
         #[command(flatten)]
         last_resort: LastResortArgs,
         #[command(flatten)]
@@ -155,6 +158,20 @@ fn autopilot(text: &str) -> Result<u32, &'static str> {
         .ok_or("write it like 30m, 1h or 2d, or `off`")
 }
 
+fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberReplacement>, Failure> {
+    let mut pairs = Vec::new();
+    while let Some(old) = names.next() {
+        let Some(new) = names.next() else {
+            return Err(Failure::usage(
+                format!("no spare is named for {old}"),
+                "name pairs: `holdfast cluster replace OLD NEW OLD NEW`",
+            ));
+        };
+        pairs.push(MemberReplacement { old, new });
+    }
+    Ok(pairs)
+}
+
 pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
     let mut request = ChangeRequest::default();
     let how = match command {
@@ -170,10 +187,11 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
         LayoutCommand::Replace {
             old,
             new,
+            more,
             last_resort,
             how,
         } => {
-            request.replace.push(MemberReplacement { old, new });
+            request.replace = replacements([old, new].into_iter().chain(more))?;
             (request.give_up, request.force) = (last_resort.give_up, last_resort.force);
             how
         }
