@@ -73,7 +73,10 @@ pub(super) fn disk_table(cluster: &ClusterJson) -> TextTable {
             _ if up == disks.len() => "up".to_owned(),
             _ => format!("{up} up"),
         };
-        let count = amount(disks.len() as u64, "disk");
+        // A dead disk and the new one at its path count once.
+        let is_swap = |pair: &&[DiskRow<'_>]| pair[0].path() != "-" && pair[0].path() == pair[1].path();
+        let count = disks.len() - disks.windows(2).filter(is_swap).count();
+        let count = amount(count.max(up) as u64, "disk");
         rows.add([host, &count, "-", &state, &used(&disks), ""].map(str::to_owned));
         for disk in &disks {
             let state = disk.state();
