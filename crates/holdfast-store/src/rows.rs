@@ -455,6 +455,8 @@ fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
             is_disk_full: false,
             is_hung: false,
         },
+        // fjall would display these as a debug dump.
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => StoreFailure::once(doing, error),
         error => StoreFailure::once(doing, error),
     }
 }
