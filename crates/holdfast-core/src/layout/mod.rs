@@ -347,6 +347,14 @@ impl Layout {
         }
     }
 
+    /// Whether members are disks, and another member has this one's host. Such disks are stopped only together.
+    #[must_use]
+    pub fn is_one_of_several_disks(&self, node: NodeId) -> bool {
+        let host = self.member(node).map(|member| &member.host);
+        let is_beside = |other: &Member| other.id != node && Some(&other.host) == host;
+        self.settings.members_are_disks && self.serving().any(is_beside)
+    }
+
     /// Whether homes are changing, or a member is leaving.
     #[must_use]
     pub fn is_changing(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Replaces a member that has been dead for an hour (rule L2).
 //!
 //! The autopilot acts only if one member that holds data is down, and no other. Two that are cut off together
-//! may be acknowledging writes that no other member has. It leaves a member alone that was stopped in order
+//! may be acknowledging writes that no other member has. It leaves a node alone that was stopped in order
 //! or is in maintenance, and never lowers the number of copies, or of their zones or hosts.
 //!
 //! **Weak**: in a joint layout it waits for the operator, also if the dead member keeps that layout from settling.
@@ -64,10 +64,15 @@ impl LayoutStep<'_> {
             .iter()
             .map(|member| member.id)
             .filter(|node| !self.is_up(*node) && !self.holds_nothing(*node));
+        let is_dead = |node| match gossip.state_of(self.now(), node, false) {
+            // Its host has started again without it, as when a disk dies during a reboot.
+            MemberState::Stopped => layout.is_one_of_several_disks(node),
+            state => state == MemberState::Down,
+        };
         let dead = down.next().filter(|node| {
             down.next().is_none()
                 && layout.role(*node) == Some(MemberRole::Serving)
-                && gossip.state_of(self.now(), *node, false) == MemberState::Down
+                && is_dead(*node)
                 && !gossip.is_in_maintenance(*node)
         });
         let now_us = self.now().mono_us;

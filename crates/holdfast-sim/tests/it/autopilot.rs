@@ -135,6 +135,21 @@ fn three_disks_of_one_machine_share_the_data_of_the_fourth() {
     assert_eq!(serving_after_a_failure(&mut on_sites(4, &["a"; 4])), [0, 2, 3]);
 }
 
+/// A disk that died during a reboot had said goodbye with its host, so it was never replaced.
+#[test]
+fn a_disk_that_does_not_return_with_its_host_is_replaced() {
+    for (are_disks, host, expected) in [(true, "a", true), (true, "b", false), (false, "a", false)] {
+        let mut cluster = on_sites(4, &["a", host, "c", "d"]);
+        if are_disks {
+            let change = cluster.nodes[0].0.layout().change_to_disks().expect("not disks yet");
+            cluster.change(0, change).expect("chosen");
+        }
+        cluster.stop(1);
+        cluster.pass_ms(2 * MINUTE_MS);
+        assert_eq!(is_replaced(&cluster), expected, "{are_disks} {host}");
+    }
+}
+
 /// A spare that was down counted as a second dead member, so no failed disk was replaced until it returned.
 #[test]
 fn a_spare_that_is_of_no_use_is_passed_over() {

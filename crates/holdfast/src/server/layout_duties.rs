@@ -144,11 +144,13 @@ fn obstacle_to_replacing(layout: &Layout, members: &[MemberView], old: &Member, 
     let has_room = is_as_large || (view.facts.as_ref()).is_some_and(|facts| facts.disk_used_bytes <= usable_bytes);
     match view.state {
         _ if view.maintenance.is_some() => Some("is in maintenance"),
-        MemberState::Stopped => Some("was stopped in order"),
         MemberState::Up | MemberState::Suspect | MemberState::Unheard => Some("is not known to be down"),
-        MemberState::Down if !layout.is_serving(old.id) => Some("is being drained"),
-        MemberState::Down if (&old.host, &old.zone) != (&own.host, &own.zone) => Some("has another host or zone"),
-        MemberState::Down => (!has_room).then_some("is larger than this disk, so its data may not fit"),
+        _ if !layout.is_serving(old.id) => Some("is being drained"),
+        _ if (&old.host, &old.zone) != (&own.host, &own.zone) => Some("has another host or zone"),
+        // A disk that was swapped while its machine was off has said goodbye.
+        MemberState::Down | MemberState::Stopped => {
+            (!has_room).then_some("is larger than this disk, so its data may not fit")
+        }
     }
 }
 
@@ -211,14 +213,16 @@ mod tests {
                 gives_up: false,
                 force: None,
             };
-            assert_eq!(step(&layout, &[(OLD, MemberState::Down)]), DutyStep::Propose(change));
+            for state in [MemberState::Down, MemberState::Stopped] {
+                assert_eq!(step(&layout, &[(OLD, state)]), DutyStep::Propose(change.clone()));
+            }
             assert_eq!(step(&edited(&layout, edits), &[]), DutyStep::Done);
         }
     }
 
     #[test]
     fn a_spare_waits_where_the_autopilot_would() {
-        use MemberState::{Down, Stopped, Unheard};
+        use MemberState::{Down, Unheard};
         let layout = with_spare(4, 1_000);
         let off = LayoutEdit::Tune(LayoutSettings {
             replace_after_ms: 0,
@@ -231,10 +235,9 @@ mod tests {
         for (layout, states, obstacle) in [
             (
                 &layout,
-                &[(OLD, Stopped)][..],
-                "d4 was stopped in order. To act now, run: holdfast cluster replace d4 d5",
+                &[(OLD, Unheard)][..],
+                "d4 is not known to be down. To act now, run: holdfast cluster replace d4 d5",
             ),
-            (&layout, &[(OLD, Unheard)], "d4 is not known to be down"),
             (&layout, &[(OLD, Down), (NodeId(2), Down)], "d2 does not answer"),
             (&off, &[(OLD, Down)], "the autopilot is off"),
             (&joint, &[(OLD, Down)], "another change"),

@@ -196,14 +196,16 @@ impl ClusterHealth<'_> {
     pub(super) fn autopilot_plan(&self, dead: &MemberStatus) -> String {
         let layout = self.layout;
         let (wait_ms, serving) = (layout.settings().replace_after_ms, layout.serving().count());
-        let down_ms = if dead.state == MemberState::Down {
+        let is_stopped = dead.state == MemberState::Stopped;
+        let is_left_alone = is_stopped && !layout.is_one_of_several_disks(dead.id);
+        let down_ms = if dead.state == MemberState::Down || is_stopped {
             self.now_ms.saturating_sub(dead.since_ms)
         } else {
             0
         };
         if wait_ms == 0 {
             "is off".to_owned()
-        } else if dead.state == MemberState::Stopped {
+        } else if is_left_alone {
             "leaves a stopped node alone".to_owned()
         } else if serving < 3 {
             "cannot act now: it needs three serving members".to_owned()
