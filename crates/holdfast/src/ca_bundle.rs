@@ -13,9 +13,7 @@ const BUNDLE_BYTES_MAX: u64 = 16 << 20;
 pub fn read(path: &Path) -> Result<CaBundle, Failure> {
     let pem = text_file::read_or_raw(path, BUNDLE_BYTES_MAX).map_err(|error| {
         let mut failure = Failure::io(format!("the CA bundle {} cannot be read", path.display()), &error);
-        if path.ends_with(crate::config::AUTHORITY_FILE) {
-            failure.advice += "; if its disk has failed, `holdfast env` with all directories finds another copy";
-        }
+        failure.advice += "; if it lay on a server's disk that has failed, `holdfast env` finds another copy";
         failure.exit(Exit::Usage)
     })?;
     Ok(CaBundle::from_pem(&pem, path)?)
