@@ -272,8 +272,10 @@ impl RowStore {
         // If set, rows before it are skipped.
         let mut target: Option<Vec<u8>> = None;
         let mut steps = 0;
-        while let Some(row) = self.watch_read(|| rows.next().map(|row| row.into_inner())) {
-            let (key, stored) = row.map_err(|error| self.read_failed(id, from, &error))?;
+        // The watchdog does not time these steps. One of them may skip millions of deleted rows, which takes
+        // minutes on a sound but busy hard disk.
+        while let Some(row) = rows.next() {
+            let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, from, &error))?;
             if let Some(wanted) = &target
                 && *key < **wanted
             {

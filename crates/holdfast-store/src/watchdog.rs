@@ -6,8 +6,8 @@
 //!
 //! **Invariant**: that thread never touches the disk, and takes no lock that is held during a disk operation.
 //!
-//! **Weak**: fjall's flushes and compactions are not registered. If the whole disk hangs, the probe notices.
-//! If only such a call hangs, the store stops once writes have waited five minutes for it (`rows/flush.rs`).
+//! **Weak**: scans, and fjall's flushes and compactions, are not registered. If the whole disk hangs, the probe
+//! notices. If only a flush hangs, the store stops once writes have waited five minutes for it (`rows/flush.rs`).
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
