@@ -126,7 +126,7 @@ pub(crate) struct HostRanking<'a> {
     of_homes: Vec<Option<&'a str>>,
     /// The home was asked and is silent, which may be true of its whole host.
     is_slow: bool,
-    /// The quorum needs a copy for every home, so none can spare its host.
+    /// The quorum needs a copy for every home, so a stand-in must not take the host of another home.
     needs_all: bool,
 }
 
@@ -145,8 +145,9 @@ impl<'a> HostRanking<'a> {
         }
     }
 
-    /// In how many sets of homes the node's copy would add no host, and which choice its host is. Lower is better.
-    /// The home's own host is the first choice, which leaves the hosts without a home to homes whose host is away.
+    /// The number of sets of homes in which the node's copy would add no host, and the rank of its host. Lower is
+    /// better. The home's own host ranks first, so that hosts without a home stay free for homes whose host is down.
+    /// If the home is only slow, its host ranks after those. The host of another home ranks last.
     pub(crate) fn of(&self, node: NodeId) -> (usize, u8) {
         let Some(occupied) = &self.occupied else { return (0, 0) };
         let host = host_of(self.layout, node);

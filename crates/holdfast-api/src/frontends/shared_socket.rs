@@ -6,7 +6,7 @@
 //! An unfit worker leaves new connections to the others. It still takes them if the backlog has not been empty for
 //! a while, because then all workers are unfit, and a late answer or a refusal is better than none.
 //!
-//! **Invariant**: the socket is never shut down, which would end it for all workers. Only our duplicate is closed.
+//! **Invariant**: a worker never shuts the socket down, which would end it for all. It only closes its duplicate.
 //!
 //! **Weak**: the pause delays a new connection by up to 7 ms. Connections are balanced, their requests are not.
 

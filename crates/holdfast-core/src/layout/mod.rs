@@ -347,7 +347,8 @@ impl Layout {
         }
     }
 
-    /// Whether members are disks, and another member has this one's host. Such disks are stopped only together.
+    /// Whether members are disks, and another serving member is on this one's host. An operator stops such disks
+    /// only together, so one that alone stays stopped has failed.
     #[must_use]
     pub fn is_one_of_several_disks(&self, node: NodeId) -> bool {
         let host = self.member(node).map(|member| &member.host);
