@@ -32,7 +32,8 @@ pub enum DiskContent {
     Member {
         cluster: String,
         node: u64,
-        /// The host with which it joined.
+        /// The name and the host with which it joined.
+        name: Option<String>,
         host: Option<String>,
         is_removed: bool,
     },
@@ -136,13 +137,17 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
         has_store |= name == "store";
     }
     Ok(match NodeIdentity::load(path) {
-        Ok(Some(identity)) => DiskContent::Member {
-            cluster: identity.cluster.to_string(),
-            node: identity.node.0,
-            host: (ClusterSpec::decode(&identity.layout).ok())
-                .and_then(|joined| Some(joined.layout.member(identity.node)?.host.clone())),
-            is_removed: is_removed(path),
-        },
+        Ok(Some(identity)) => {
+            let joined = ClusterSpec::decode(&identity.layout).ok();
+            let member = joined.as_ref().and_then(|joined| joined.layout.member(identity.node));
+            DiskContent::Member {
+                cluster: identity.cluster.to_string(),
+                node: identity.node.0,
+                name: member.map(|member| member.name.clone()),
+                host: member.map(|member| member.host.clone()),
+                is_removed: is_removed(path),
+            }
+        }
         Ok(None) if has_store => refuse(
             IdleCause::Refused,
             "it holds a store, but no identity".to_owned(),
@@ -173,6 +178,13 @@ impl<'a> Directory<'a> {
                 is_removed: false,
                 ..
             } => Some((cluster, *node)),
+            _ => None,
+        }
+    }
+
+    fn name(&self) -> Option<&'a str> {
+        match &self.inspection?.content {
+            DiskContent::Member { name, .. } => name.as_deref(),
             _ => None,
         }
     }
@@ -247,10 +259,13 @@ fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin
     if members.len() * 2 > directories.len() || members.iter().any(|member| member.is_running) {
         return None;
     }
-    origin.doubt(
-        cluster,
-        &Vec::from_iter(members.iter().filter_map(|member| member.host())),
-    )
+    let mut names = members.iter().filter_map(|member| member.name());
+    // A pod keeps its name and its volumes when it moves to another host.
+    if names.any(|name| origin.is_own_name(name)) {
+        return origin.doubt(cluster, &[]);
+    }
+    let hosts = Vec::from_iter(members.iter().filter_map(|member| member.host()));
+    origin.doubt(cluster, &hosts)
 }
 
 /// `None` for a missing or empty directory without a worker, whose verdict depends on its disk.
@@ -380,7 +395,15 @@ mod tests {
         DiskContent::Member {
             cluster: cluster.to_owned(),
             node,
-            host: Some(if cluster == "foreign" { "there" } else { "here" }.to_owned()),
+            name: Some(if cluster == "foreign" { "pod-10-d1" } else { "pod-1-d1" }.to_owned()),
+            host: Some(
+                if matches!(cluster, "foreign" | "moved") {
+                    "there"
+                } else {
+                    "here"
+                }
+                .to_owned(),
+            ),
             is_removed: node == 0,
         }
     }
@@ -405,6 +428,7 @@ mod tests {
         };
         let directories: Vec<_> = (0..found.len()).map(directory).collect();
         let origin = ExpectedOrigin {
+            name: "pod-1".to_owned(),
             host: "here".to_owned(),
             cluster: None,
         };
@@ -486,6 +510,12 @@ mod tests {
         assert!(!judged(&found[..2], &[], false, &["on host there", "New"]));
         assert!(judged(&found[..3], &[], false, &["Member", "New", "Member"]));
         assert!(judged(&found, &[0], false, &["Member", "New", "Member", "Hung"]));
+    }
+
+    #[test]
+    fn a_pod_that_has_moved_to_another_host_can_add_disks() {
+        let found = [on(1, member("moved", 1)), on(3, DiskContent::Empty)];
+        assert!(judged(&found, &[], false, &["Member", "New"]));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A member keeps the host with which it joined, but a container may get a new host name at each start. So what
 //! most directories hold counts for more than the settings.
 //!
-//! **Weak:** machines with the same host name, and no token in their settings, cannot be told apart.
+//! **Weak:** machines with the same host or name, and no token in their settings, cannot be told apart.
 
 use holdfast_node::founding::JoinToken;
 use holdfast_node::text_file;
@@ -14,6 +14,7 @@ const TOKEN_FILE_BYTES_MAX: u64 = 4_096;
 
 /// What the settings say about the members of this machine.
 pub struct ExpectedOrigin {
+    pub name: String,
     pub host: String,
     /// The cluster that the join token names.
     pub cluster: Option<String>,
@@ -32,9 +33,17 @@ impl ExpectedOrigin {
         };
         let token = token.and_then(|text| text.parse::<JoinToken>().ok());
         Self {
+            name: config.name.clone(),
             host: config.host.clone(),
             cluster: token.map(|token| token.cluster.to_string()),
         }
+    }
+
+    /// Whether a member is named after this machine, as its only node or as one of its disks.
+    pub fn is_own_name(&self, member: &str) -> bool {
+        let is_number = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+        let suffix = member.strip_prefix(self.name.as_str());
+        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.strip_prefix("-d").is_some_and(is_number))
     }
 
     /// Why members of this cluster and these hosts seem to come from elsewhere, and the next step.
