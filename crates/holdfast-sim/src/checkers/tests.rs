@@ -1,6 +1,7 @@
 //! The checkers on invented histories: they find what is wrong, and accept what is right.
 
 use bytes::Bytes;
+use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::{BodyForm, Content, Revision, SiblingKind};
 use holdfast_core::types::context::Context;
@@ -12,7 +13,7 @@ use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, PutOutcome, UploadInfo, UploadState};
 
 use super::acked_kept::AckScope;
-use super::{acked_kept, contexts, dots, durable, listing, lives, replaced, uploads};
+use super::{acked_kept, contexts, dots, durable, hosts, listing, lives, replaced, uploads};
 use crate::monitor::Monitor;
 use crate::trace::{Trace, TraceDetail};
 use crate::truth::{ClientContext, KeyIx, NodeIx, WriteIx, WrittenObject};
@@ -316,6 +317,38 @@ fn a_hint_is_kept_until_its_home_has_had_all_of_it() {
     );
     history.monitor.truth.copies[1].synced(holdfast_core::types::storage::WriteSeq(2));
     assert_eq!(check(&history), None, "what was forgotten since is another rule's");
+}
+
+#[test]
+fn a_write_that_only_the_disks_of_one_host_have_is_at_risk() {
+    let mut history = History::new();
+    let key = history.key("k");
+    let made = history.make(key, false, None);
+    let (seq, written) = (holdfast_core::types::storage::WriteSeq(1), context(&[made.sibling.dot]));
+    for copies in &mut history.monitor.truth.copies[..2] {
+        copies.written(seq, key, Space::Rows, written.clone());
+        copies.synced(seq);
+    }
+    let check = |history: &History, lost: &[usize]| hosts::check_loss(&history.monitor.truth, lost);
+    assert_eq!(check(&history, &[0, 1]), None, "nothing was promised yet");
+    history.acknowledge_by(&made, written, &HOMES[..2]);
+    assert!(check(&history, &[0, 1]).is_some());
+    assert_eq!(check(&history, &[1, 2]), None);
+}
+
+#[test]
+fn a_write_may_be_refused_only_where_too_few_hosts_are_reached() {
+    let member = |(id, host): (NodeId, &str)| Member {
+        id,
+        name: id.to_string(),
+        zone: String::new(),
+        host: host.to_owned(),
+        capacity_bytes: 1,
+    };
+    let layout = Layout::of_disks(HOMES.into_iter().zip(["a", "a", "b"]).map(member).collect(), 2);
+    let check = |down| hosts::check_refusal(&layout, HOMES[0], |node| node != down, 2);
+    assert_eq!(check(HOMES[2]), None);
+    assert!(check(HOMES[1]).is_some());
 }
 
 fn list(prefix: &str, delimiter: &str, after: &str) -> List {
