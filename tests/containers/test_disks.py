@@ -25,7 +25,8 @@ SETTINGS = ["HOLDFAST_DATA=/mnt/d{1..4}", "HOLDFAST_UNSAFE_DISK_TIMEOUT_S=10"]
 def container(*arguments):
     """Yields a function that runs a command in the container, which has no network."""
     name = f"holdfast-disks-{secrets.token_hex(4)}"
-    docker("run", "--detach", f"--name={name}", "--hostname=a", "--network=none", "--no-healthcheck", *arguments)
+    host = ["--hostname=a", "--add-host=a:127.0.0.1", "--network=none"]
+    docker("run", "--detach", f"--name={name}", *host, "--no-healthcheck", *arguments)
     try:
         yield lambda *command, check=True: docker("exec", name, *command, check=check)
     finally:
