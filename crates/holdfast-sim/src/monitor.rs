@@ -49,7 +49,8 @@ pub struct Monitor {
     pub forwards: BTreeSet<(usize, RequestId)>,
     /// The node whose disk rots.
     pub rotting: Option<NodeId>,
-    /// When each node last learned that another one cannot be reached, or does not trust its disk.
+    /// When each node last learned that another one cannot be reached, or does not trust its disk, or had
+    /// a load refused by its own disk.
     pub gave_up_us: BTreeMap<NodeId, u64>,
 }
 

@@ -72,7 +72,9 @@ impl World {
             && cause != Cause::Other
         {
             monitor.coverage.note(Situation::TooFewHosts);
-            let is_up = |other: NodeId| node.is_up(other);
+            let now = self.members[member].clock.read(self.now_us);
+            // A host does not count as reached if none of its disks answers.
+            let is_up = |other: NodeId| node.is_up(other) && !node.is_unresponsive(now, other);
             let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, *needed);
             monitor.report(self.now_us, Promise::HostsSuffice, found);
         }

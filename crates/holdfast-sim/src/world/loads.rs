@@ -69,6 +69,9 @@ impl World {
         if of.incarnation != pending.incarnation || !of.is_up() {
             return;
         }
+        if pending.result.is_err() {
+            monitor.gave_up_us.insert(self.ids[pending.member], self.now_us);
+        }
         let rows = pending.result.map(|()| LoadedRows::read(&of.disk.store, &pending.load));
         // A scan skips the buckets that it will not need, so a change of homes makes it miss rows.
         let rows = (pending.homes == self.homes_known_to(pending.member)).then(|| rows.unwrap_or_default());
