@@ -22,7 +22,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::StandInOnCountedHost, 13),
     (Planted::DeadUnasked, 10),
     (Planted::GateLeftOut, 28),
-    (Planted::TombstonesTimed, 30),
+    (Planted::TombstonesTimed, 456),
     (Planted::PresentLifeForgotten, 10),
     (Planted::AbandonedKept, 2),
     (Planted::WrittenWhileReadUncounted, 4),
