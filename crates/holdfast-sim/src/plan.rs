@@ -318,7 +318,8 @@ impl SeedPlan {
         (0..self.machines()).filter(is_beside).collect()
     }
 
-    /// Whether nothing may be lost with a machine's host: there are two more, and they have the registry's majority.
+    /// Whether the cluster must survive the loss of this machine's host. That takes two other hosts, which
+    /// together hold a majority of the members.
     pub(crate) fn survives_host_of(&self, machine: usize) -> bool {
         let hosts: BTreeSet<&u64> = self.hosts.iter().take(self.members).collect();
         hosts.len() > 2

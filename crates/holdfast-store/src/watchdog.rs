@@ -48,7 +48,7 @@ struct State {
     /// Oldest first.
     running: VecDeque<RunningCall>,
     next_id: u64,
-    /// The hash of each place that could not be read, and when that was first seen.
+    /// For each chunk or row whose read has failed: a hash that identifies it, and the time of its first failure.
     unreadable: Vec<(u64, Instant)>,
     failure: Option<StoreFailure>,
     reporter: Option<Reporter>,

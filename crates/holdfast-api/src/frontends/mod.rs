@@ -138,7 +138,7 @@ impl Frontends {
         self.tls.clone()
     }
 
-    /// Tells the other members why this one ends, if its disk fails.
+    /// A handle that reports a failure of this member's disk to the other members.
     #[must_use]
     pub fn failure_reporter(&self) -> FailureReporter {
         FailureReporter(Arc::clone(&self.watch))

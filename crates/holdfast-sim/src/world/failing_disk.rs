@@ -31,7 +31,7 @@ const REPLACED_WITHIN_US: u64 = 80_000_000;
 /// The autopilot must know of a spare that all could reach for this long. Its choice may be as old as 15 s.
 const SPARE_KNOWN_US: u64 = 35_000_000;
 
-/// The most copies that operators give a bucket.
+/// The highest N to which the simulated operator changes a bucket.
 const COPIES_MAX: u8 = 5;
 
 impl World {

@@ -63,7 +63,7 @@ impl LocalNode {
 
     /// `None` unless the environment names the data directory or configuration file of a node.
     pub fn in_environment() -> Option<&'static Self> {
-        // A command asks several times, and must wait for a dead disk only once.
+        // The result is cached, or each lookup of one command would wait for a hung disk's timeout again.
         static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_named = is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG");

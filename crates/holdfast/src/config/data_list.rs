@@ -110,7 +110,7 @@ fn first_group(text: &str) -> Option<(&str, Vec<String>, &str)> {
     })
 }
 
-/// The items between the commas up to the closing brace, and the text after that brace.
+/// Splits the rest of a brace list, such as `a,b}/x`, into its items and the text after the closing brace.
 fn split_items(text: &str) -> Option<(Vec<&str>, &str)> {
     let (mut items, mut start, mut depth) = (Vec::new(), 0, 0_usize);
     for (at, byte) in text.bytes().enumerate() {

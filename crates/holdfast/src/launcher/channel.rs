@@ -52,7 +52,7 @@ pub enum EntryMode {
 /// What an empty directory needs to join through another worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Invitation {
-    /// The node address of that worker.
+    /// The address of the inviting worker's node port, at which a new disk joins.
     pub address: String,
     pub token: String,
     /// The host and the zone with which that worker has joined.

@@ -60,7 +60,7 @@ impl IdleLists {
         self.0.retain(|hash, _| is_named(*hash));
     }
 
-    /// Ignores parts of lists that nobody asked for.
+    /// Stores one datagram of a host's list of idle disks, unless this member has not requested that list.
     fn receive(&mut self, part: IdleListPart) {
         if let Some(list) = self.0.get_mut(&part.hash) {
             list.parts.resize(part.count.into(), None);
@@ -85,7 +85,7 @@ pub(super) struct ReceivedFailure {
     report: FailureReport,
 }
 
-/// Tells the other members why this one ends.
+/// Sends the other members a last status report, with the error of this member's failed disk.
 #[derive(Clone)]
 pub struct FailureReporter(pub(crate) Arc<WatchState>);
 
